@@ -10,6 +10,14 @@ pub const WAIT: &str = "coterie.wait";
 pub const TRAFFIC_CLASS: &str = "coterie.traffic_class";
 /// How often a request was sent.
 pub const ATTEMPTS: &str = "coterie.attempts";
+/// The operation of a span that has another name.
+pub const OPERATION: &str = "coterie.operation";
+/// The service of the mesh, or the container, to which a request has gone.
+pub const SERVICE: &str = "coterie.service";
+/// The ID of its instance.
+pub const INSTANCE: &str = "coterie.instance";
+/// The rule that has chosen the service.
+pub const RULE: &str = "coterie.rule";
 /// Why the mesh has sent a request to an instance: `first`, `retry`, `hedge` or `mirror`.
 pub const TRY: &str = "coterie.try";
 /// Why a request through the mesh has failed.

@@ -40,6 +40,7 @@ pub use sampling::{Outcome, Policy, Randomness, Sampler, Threshold, Thresholds};
 pub use span_data::{Annotation, Name, Relation, SpanData, SpanError, SpanKind};
 pub use store::{Batch, SpanStore};
 pub use tracer::{
-    Capacity, Interest, Kept, Losses, Operation, OperationId, SpanHandle, Subject, Template, Tracer,
+    Capacity, ClosedSpan, Description, Interest, Kept, Losses, OpenSpan, Operation, OperationId,
+    SpanHandle, Subject, Template, Tracer,
 };
 pub use view::{Filter, Row, Span, Trace, printable, to_perfetto};

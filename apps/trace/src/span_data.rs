@@ -1,7 +1,6 @@
 //! A finished span of this node, and its encoding.
 
 use core::fmt::Write;
-use core::net::Ipv4Addr;
 
 use base::Instant;
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_STACK_FRAMES_MAX};
@@ -23,8 +22,6 @@ pub enum Annotation {
     Integer(Name, i64),
     /// An attribute with a text.
     Text(Name, Name),
-    /// An attribute with an IP address as its text.
-    Address(Name, Ipv4Addr),
     /// Something has happened at this time.
     Event(Name, Instant),
 }
@@ -146,12 +143,6 @@ impl Annotation {
                 fields.integer_attribute(span::ATTRIBUTES, key, value)
             }
             Annotation::Text(key, value) => fields.text_attribute(span::ATTRIBUTES, key, value),
-            Annotation::Address(key, address) => {
-                let [inner, outer] = fields.open_attribute(span::ATTRIBUTES, key);
-                let text = fields.open(any_value::STRING);
-                let _ = write!(fields, "{address}");
-                fields.close(text).close(inner).close(outer)
-            }
             Annotation::Event(name, at) => {
                 let start = fields.open(span::EVENTS);
                 fields.fixed64(event::TIME, at.as_nanos().saturating_add_signed(offset));

@@ -185,6 +185,11 @@ impl End {
         self.repeat_at = self.repeat_at.min(now);
     }
 
+    /// Makes sure of a segment within the delay of an acknowledgement.
+    pub fn send_soon(&mut self, now: Instant) {
+        self.answer_at.get_or_insert(now + ANSWER_AFTER);
+    }
+
     fn ask(&mut self) {
         (self.flags, self.must_send) = (self.flags.with(Flags::ASK, true), true);
     }
@@ -250,7 +255,7 @@ impl End {
         } else if segment.flags.has(Flags::FINISH) {
             (self.received, self.has_input_ended, self.must_send) = (self.received + 1, true, true);
         } else if count > 0 {
-            self.answer_at.get_or_insert(now + ANSWER_AFTER);
+            self.send_soon(now);
         }
     }
 

@@ -56,6 +56,17 @@ impl<'a> Segment<'a> {
     pub const RESET: Segment<'static> =
         Segment { flags: Flags::RESET, offset: 0, acknowledged: 0, window: 0, data: &[] };
 
+    /// A message for the owner of the other end. It lies beyond the end of any stream, so an end that gets it
+    /// anyway, as in release 0.2.0, takes nothing from it.
+    pub fn note(data: &'a [u8]) -> Segment<'a> {
+        Segment { offset: u64::MAX, acknowledged: u64::MAX, data, ..Segment::default() }
+    }
+
+    /// Whether it is a [note](Segment::note).
+    pub fn is_note(&self) -> bool {
+        self.offset == u64::MAX
+    }
+
     /// Appends it to a message.
     pub fn write(&self, writer: &mut Writer<'_>) {
         writer.u8(self.flags.0).u64(self.offset).u64(self.acknowledged).u16(self.window);

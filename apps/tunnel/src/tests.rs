@@ -228,3 +228,11 @@ fn forged_segments_and_states_do_no_harm() {
         [true, false, false]
     );
 }
+
+#[test]
+fn an_end_takes_nothing_from_a_note() {
+    let mut end = End::new(Instant::ORIGIN);
+    let before = format!("{end:?}");
+    end.handle_segment(&Segment::note(b"label"), &mut |_| panic!("it is no data"), Instant::ORIGIN);
+    assert_eq!(format!("{end:?}"), before);
+}

@@ -1,15 +1,15 @@
 //! Connections between two services of this node. They behave like TCP, but are only two buffers.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 
-use base::LiteMap;
 use base::limits::{LOCAL_STREAMS_MAX_BYTES, TUNNEL_WINDOW_BYTES};
 use net::host::ConnectionId;
+use telemetry::Label;
 
-use super::{Definition, StreamId, StreamNews, Ticket};
+use super::{Carrier, Definition, Stream, StreamId, StreamNews, Ticket};
 use crate::Nic;
 
 /// Marks their IDs. Below it are the number of the connection and, in the lowest bit, the side.
@@ -19,6 +19,9 @@ const CALLEE: usize = 1;
 /// The buffer of each direction, while all together hold less than their limit, and otherwise.
 const LARGE_BYTES: usize = TUNNEL_WINDOW_BYTES;
 const SMALL_BYTES: usize = 512;
+/// Connections are grouped by their addresses. Each group may always fill one large buffer, so that a replica
+/// that reads nothing does not slow down the others.
+const GROUPS: usize = 16;
 
 #[derive(Debug)]
 struct Side {
@@ -37,14 +40,19 @@ struct Pair {
     opening: Option<Ticket>,
     /// The callee has reset it. The caller learns that after its input.
     is_aborted: bool,
+    group: u8,
+    /// Which request it carries, and how many are in progress.
+    label: Option<Label>,
+    requests: u32,
 }
 
 /// All of them.
 #[derive(Debug, Default)]
 pub struct LocalStreams {
-    pairs: LiteMap<u64, Box<Pair>>,
+    pairs: BTreeMap<u64, Box<Pair>>,
     last_number: u64,
     buffered_bytes: usize,
+    group_bytes: [usize; GROUPS],
     news: Vec<(StreamId, &'static Definition, StreamNews)>,
 }
 
@@ -60,6 +68,37 @@ impl StreamId {
 
     fn number_and_side(self) -> (u64, usize) {
         ((self.1.0 & !LOCAL) >> 1, (self.1.0 & 1) as usize)
+    }
+}
+
+impl Stream<'_> {
+    /// Which request a connection within the node carries.
+    pub fn label(&self) -> Option<&Label> {
+        let Carrier::Local(all) = &self.carrier else { return None };
+        all.pairs.get(&self.id().number_and_side().0)?.label.as_ref()
+    }
+
+    /// Tells the peer within the node that its only request is another one.
+    pub fn replace_label(&mut self, label: Label) {
+        let (number, side) = self.id().number_and_side();
+        let Carrier::Local(all) = &mut self.carrier else { return };
+        all.pairs.entry(number).and_modify(|pair| pair.label = Some(label));
+        all.note(StreamId::local(number, 1 - side));
+    }
+
+    /// Tells it that a request begins, with [`Label::Span`], or else that one has ended.
+    pub fn add_label(&mut self, label: Label) {
+        let (number, side) = self.id().number_and_side();
+        let Carrier::Local(all) = &mut self.carrier else { return };
+        let Some(pair) = all.pairs.get_mut(&number) else { return };
+        let begins = matches!(label, Label::Span(_));
+        let others = pair.requests.saturating_sub((!begins).into());
+        let label = if others > 0 { Label::Shared } else { label };
+        let is_urgent = label.is_urgent(pair.label.as_ref());
+        (pair.label, pair.requests) = (Some(label), others + u32::from(begins));
+        if is_urgent {
+            all.note(StreamId::local(number, 1 - side));
+        }
     }
 }
 
@@ -96,7 +135,12 @@ impl LocalStreams {
             Side { service, address, input, has_input_ended, is_noted }
         });
         self.news.push((other, sides[CALLEE].service, StreamNews::Accepted));
-        let pair = Pair { sides, opening: Some(ticket(id)), is_aborted: false };
+        let [from, to] = parties.map(|(_, address)| match address.ip() {
+            IpAddr::V4(ip) => ip.octets()[3],
+            IpAddr::V6(ip) => ip.octets()[15],
+        });
+        let (opening, group) = (Some(ticket(id)), (from ^ to) % GROUPS as u8);
+        let pair = Pair { sides, opening, is_aborted: false, group, label: None, requests: 0 };
         self.pairs.insert(self.last_number, Box::new(pair));
         id
     }
@@ -144,8 +188,11 @@ impl LocalStreams {
         let buffer_bytes = if is_plenty { LARGE_BYTES } else { SMALL_BYTES };
         let (number, side) = id.number_and_side();
         let pair = self.pairs.get(&number).filter(|it| it.opening.is_none() && !it.is_aborted);
-        let other = pair.map(|pair| &pair.sides[1 - side]).filter(|other| !other.has_input_ended);
-        other.map_or(0, |other| buffer_bytes.saturating_sub(other.input.len()))
+        let Some(pair) = pair.filter(|pair| !pair.sides[1 - side].has_input_ended) else {
+            return 0;
+        };
+        let reserved = LARGE_BYTES.saturating_sub(self.group_bytes[usize::from(pair.group)]);
+        buffer_bytes.saturating_sub(pair.sides[1 - side].input.len()).max(reserved)
     }
 
     pub(crate) fn send(&mut self, id: StreamId, bytes: &[u8]) -> usize {
@@ -153,6 +200,7 @@ impl LocalStreams {
         if let Some(pair) = self.pairs.get_mut(&number).filter(|_| count > 0) {
             pair.sides[1 - side].input.extend(&bytes[..count]);
             self.buffered_bytes += count;
+            self.group_bytes[usize::from(pair.group)] += count;
             self.note(StreamId::local(number, 1 - side));
         }
         count
@@ -171,6 +219,7 @@ impl LocalStreams {
             input.drain(..count);
         }
         self.buffered_bytes -= count;
+        self.group_bytes[usize::from(pair.group)] -= count;
         if count > 0 && length >= SMALL_BYTES / 2 {
             self.note(StreamId::local(number, 1 - side));
         }
@@ -219,6 +268,7 @@ impl LocalStreams {
         let news = [StreamNews::of_closed(pair.opening), StreamNews::Closed];
         for (index, side) in pair.sides.iter().enumerate() {
             self.buffered_bytes -= side.input.len();
+            self.group_bytes[usize::from(pair.group)] -= side.input.len();
             self.news.push((StreamId::local(number, index), side.service, news[index]));
         }
     }

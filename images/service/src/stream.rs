@@ -104,7 +104,7 @@ pub enum Carrier<'a> {
 #[derive(Debug)]
 pub struct Stream<'a> {
     id: StreamId,
-    carrier: Carrier<'a>,
+    pub(crate) carrier: Carrier<'a>,
 }
 
 impl<'a> Stream<'a> {

@@ -30,6 +30,8 @@ pub(super) enum Work {
     Read { round: u64, leader: u32 },
     /// A sequence number of Byzantine consensus.
     Decision(u64),
+    /// What containers have done for it, and the mesh on their behalf.
+    Shared,
 }
 
 impl Telemetry {
@@ -51,6 +53,8 @@ impl Telemetry {
             Work::Write { key, entry } => (2, entry.index, entry.term, key),
             Work::Read { round, leader } => (3, round, 0, leader),
             Work::Decision(sequence) => (4, sequence, 0, 0),
+            // Release 0.2.0 ignores a read without a leader, but drops a message with an unknown kind.
+            Work::Shared => (3, u64::MAX, 0, 0),
         };
         let (to, mut message) =
             self.outbox.pop_back_if(|(_, last)| last.len() < FULL_BYTES).map_or_else(
@@ -76,6 +80,7 @@ impl Telemetry {
             let work = match kind {
                 1 => Work::Entry(entry),
                 2 => Work::Write { key, entry },
+                3 if (entry.index, key) == (u64::MAX, 0) => Work::Shared,
                 3 => Work::Read { round: entry.index, leader: key },
                 4 => Work::Decision(entry.index),
                 _ => return Err(DecodeError),
@@ -95,6 +100,7 @@ impl Telemetry {
                 self.keep_read(&origin, round)
             }
             Work::Read { .. } => {}
+            Work::Shared => self.tracer.keep_shared(origin.context.trace_id),
             Work::Decision(sequence) => self.keep_decision(origin, sequence),
         }
     }

@@ -17,11 +17,14 @@ extern crate alloc;
 
 mod activities;
 mod context;
+pub mod conventions;
 mod decisions;
 mod entries;
 mod envelope;
 mod host_time;
+mod http;
 mod keep;
+mod labels;
 mod log_buffer;
 mod marks;
 mod page;
@@ -44,10 +47,11 @@ use wire::ServiceId;
 pub use activities::{Activity, Logs};
 pub use context::{CONTEXT_COMMAND, context_fields, parse_context};
 pub use keep::KEEP;
+pub use labels::{Label, ProgramCall};
 pub use log_buffer::{Line, LogBuffer};
 use marks::Mark;
 pub use page::{Family, Format, Page, Seconds};
-pub use settings::{Collector, Sampling, Tracing, decimal};
+pub use settings::{Collector, Sampling, Tracing};
 
 pub use marks::Step;
 pub use requests::{HTTP, ROUTINE_HTTP, SHELL, decision};
@@ -128,6 +132,8 @@ pub struct Telemetry {
     pub peers: Vec<NodeId>,
     /// Whether all of them understand the messages of tracing.
     pub may_send: bool,
+    /// What the containers and the mesh tell each other. The former add and remove them.
+    pub calls: Vec<ProgramCall>,
     id: NodeId,
     /// The number of starts of this node.
     epoch: u64,
@@ -141,6 +147,9 @@ pub struct Telemetry {
     /// Requests that end when their replies are sent.
     answered: [SpanHandle; requests::ANSWERED_MAX],
     answered_count: usize,
+    /// Requests of this iteration that are stored, but not yet the spans below them.
+    stored: Vec<trace::Kept>,
+    http: http::HttpRequests,
     /// The sampled writes in progress, by ascending sequence number.
     sampled_writes: VecDeque<(u64, SpanHandle)>,
     /// For each of them, the bit of its sequence number modulo 64. It saves most searches.
@@ -196,6 +205,9 @@ impl Probe {
             last_queued: Instant::ORIGIN,
             answered: [SpanHandle::NONE; requests::ANSWERED_MAX],
             answered_count: 0,
+            stored: Vec::new(),
+            http: http::HttpRequests::new(budget.tracer.live_spans),
+            calls: Vec::new(),
             sampled_writes: VecDeque::new(),
             sampled_bits: 0,
             forwarded: Vec::new(),

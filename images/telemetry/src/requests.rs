@@ -7,8 +7,8 @@ use base::limits::TRACE_STACK_FRAMES_MAX;
 use base::{Instant, LogIndex};
 use trace::propagation::{self, Incoming, Rejected};
 use trace::{
-    Annotation, Interest, Kept, OperationId, SpanContext, SpanError, SpanHandle, SpanKind, Subject,
-    Template, TraceId,
+    Annotation, ClosedSpan, Description, Interest, Kept, OperationId, SpanContext, SpanError,
+    SpanHandle, SpanKind, Subject, Template, TraceId,
 };
 
 use super::Telemetry;
@@ -35,6 +35,7 @@ pub const ROUTINE_HTTP: Template = Template { interest: Interest::Routine, ..HTT
 const WRITE: u8 = 1;
 const READ: u8 = 2;
 const DECISION: u8 = 3;
+const SHARED: u8 = Subject::SHARED.kind;
 
 /// The subject of a request that a BFT replica has executed with this sequence number.
 pub fn decision(sequence: u64) -> Subject {
@@ -105,17 +106,10 @@ impl Telemetry {
         self.tracer.fail(span, SpanError { kind, message, stack: &stack[..frames] }, self.now());
     }
 
-    /// An HTTP request is answered. Only errors of the server fail its span.
-    pub fn end_http(&mut self, span: SpanHandle, status: u16, body: &[u8]) {
-        self.tracer
-            .annotate(span, Annotation::Integer(&"http.response.status_code", status.into()));
-        match status {
-            500.. => self.fail_request(
-                span,
-                (&alloc::format!("{status}"), &String::from_utf8_lossy(body.trim_ascii_end())),
-            ),
-            _ => self.end_request(span, None),
-        }
+    /// Stores a span that is kept. Those of the work that it has caused follow after the replies.
+    pub fn store(&mut self, span: ClosedSpan, description: &Description) {
+        let kept = self.tracer.store_closed(span, description);
+        self.stored.extend(kept.filter(|kept| kept.subject.kind != 0));
     }
 
     /// Sets the work that a request has caused.
@@ -179,7 +173,7 @@ impl Telemetry {
         if let count @ 1.. = core::mem::take(&mut self.answered_count) {
             self.tracer.end_all(&self.answered[..count], self.now());
         }
-        while let Some(kept) = self.tracer.poll_kept() {
+        while let Some(kept) = self.tracer.poll_kept().or_else(|| self.stored.pop()) {
             self.expand(&kept);
             self.counts.store_delay = self.now().since(kept.end);
         }
@@ -198,6 +192,7 @@ impl Telemetry {
             // The leader has followed a sampled write from its start.
             WRITE => Some(self.expand_write(&origin, kept)).filter(|_| !kept.was_sampled),
             READ => self.expand_read(&origin, kept),
+            SHARED if !kept.was_sampled => Some(Work::Shared),
             DECISION => Some(Work::Decision(kept.subject.position)),
             _ => None,
         };

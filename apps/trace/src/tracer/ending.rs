@@ -9,7 +9,7 @@ use super::{Interest, SpanHandle, Tracer};
 use crate::{Outcome, SamplingDecision, SpanError};
 
 /// A request is slow if it takes this many times as long as usual …
-const SLOW_FACTOR: u64 = 4;
+pub(super) const SLOW_FACTOR: u64 = 4;
 /// … and triggers its trace at this many times, unless that is still short.
 const TRIGGER_FACTOR: u64 = 10;
 const TRIGGER_LATENCY_MIN: Duration = Duration::from_millis(10);
@@ -83,7 +83,7 @@ impl Tracer {
     }
 
     #[cold]
-    fn finish_without_slot(&mut self, span: SpanHandle, has_failed: bool, now: Instant) {
+    pub(super) fn finish_without_slot(&mut self, span: SpanHandle, has_failed: bool, now: Instant) {
         if let Some((id, latency)) = span.latency(now)
             && let Some(operation) = self.operations.get_mut(usize::from(id.0))
         {
@@ -92,19 +92,34 @@ impl Tracer {
         }
     }
 
-    /// Decides about a span that has failed, was slow, or has seen a failover.
     #[cold]
     fn finish_unusual(&mut self, index: u16, error: Option<&SpanError<'_>>, usual: u64) {
-        let slot = self.slab.at(index);
+        let slot = self.slab.at(index).clone();
+        if let Some(span) = self.judge(slot, error.is_some(), usual) {
+            // The error is only borrowed, so the span is stored now.
+            self.slab.at(index).record.state = State::Kept;
+            self.store_slot(&span, error.copied(), None);
+            self.ended.push_back(index);
+        } else {
+            let state = if error.is_some() { State::Failed } else { State::Succeeded };
+            self.recorder.push(&Record { state, ..self.slab.at(index).record });
+            self.slab.release(index);
+        }
+    }
+
+    /// Decides about a span that has failed, was slow, or has seen a failover. If it is kept, returns it with
+    /// its trigger or its final threshold.
+    #[cold]
+    pub(super) fn judge(&mut self, mut slot: Slot, has_failed: bool, usual: u64) -> Option<Slot> {
         let Record { start, end, parent, relation, .. } = slot.record;
         let (latency, operation) =
             (end.since(start), &mut self.operations[usize::from(slot.record.operation.0)]);
         let is_far_slower =
             is_slow(latency, usual, TRIGGER_FACTOR) && latency >= TRIGGER_LATENCY_MIN;
-        let (outcome, trigger) = match error {
-            Some(_) => (Outcome::Error, Some(Trigger::Error)),
-            None if start < self.failover => (Outcome::Slow, Some(Trigger::Failover)),
-            None => (Outcome::Slow, is_far_slower.then_some(Trigger::Latency)),
+        let (outcome, trigger) = match has_failed {
+            true => (Outcome::Error, Some(Trigger::Error)),
+            false if start < self.failover => (Outcome::Slow, Some(Trigger::Failover)),
+            false => (Outcome::Slow, is_far_slower.then_some(Trigger::Latency)),
         };
         let mut threshold = slot.threshold;
         if parent.is_none() {
@@ -115,7 +130,7 @@ impl Tracer {
                 end,
             );
         }
-        operation.errors += u64::from(error.is_some() && relation.is_none());
+        operation.errors += u64::from(has_failed && relation.is_none());
         let is_sampled = threshold.is_some() || slot.decision == SamplingDecision::Sampled;
         if !is_sampled
             && trigger.is_some()
@@ -125,21 +140,11 @@ impl Tracer {
             slot.trigger = trigger.filter(|_| operation.admit_trigger(end));
             self.losses.triggers_suppressed += u64::from(slot.trigger.is_none());
         }
-        if is_sampled || slot.trigger.is_some() {
-            // The error is only borrowed, so the span is stored now.
-            let span = Slot { threshold, ..slot.clone() };
-            slot.record.state = State::Kept;
-            self.store_slot(&span, error.copied());
-            self.ended.push_back(index);
-        } else {
-            let state = if error.is_some() { State::Failed } else { State::Succeeded };
-            self.recorder.push(&Record { state, ..slot.record });
-            self.slab.release(index);
-        }
+        (is_sampled || slot.trigger.is_some()).then_some(Slot { threshold, ..slot })
     }
 }
 
 #[inline(always)]
-fn is_slow(latency: Duration, usual_nanos: u64, factor: u64) -> bool {
+pub(super) fn is_slow(latency: Duration, usual_nanos: u64, factor: u64) -> bool {
     latency.as_nanos() / factor > usual_nanos
 }

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use base::Instant;
 use base::limits::{TRACE_ANNOTATIONS_MAX, TRACE_SPAN_MAX_BYTES};
 
+use super::description::{Description, cut};
 use super::latencies::histogram;
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
@@ -30,7 +31,7 @@ impl Tracer {
             let slot = self.slab.at(index).clone();
             self.slab.release(index);
             if slot.record.state != State::Kept {
-                self.store_slot(&slot, None);
+                self.store_slot(&slot, None, None);
             }
             if slot.record.relation.is_none() {
                 return Some(self.keep_descendants(&slot));
@@ -72,15 +73,17 @@ impl Tracer {
 
     /// Stores the recorded children of a request.
     #[inline(never)]
-    fn keep_descendants(&mut self, request: &Slot) -> Kept {
+    pub(super) fn keep_descendants(&mut self, request: &Slot) -> Kept {
         let Record { trace_id, start, end, subject, .. } = request.record;
         let was_sampled = request.decision == SamplingDecision::Sampled;
         let mut age = 0;
         while !was_sampled
             && self.child_recorded.is_some_and(|at| at >= start)
-            && let Some(record) = self.recorder.get(age).filter(|record| record.end >= start)
+            && let Some(record) = self.recorder.get(age)
         {
+            // Some spans are recorded long after their end, so older records may have ended later.
             if record.trace_id == trace_id
+                && record.end >= start
                 && record.relation.is_some()
                 && record.state != State::Kept
             {
@@ -92,23 +95,31 @@ impl Tracer {
         Kept { context, was_sampled, start, end, subject }
     }
 
-    fn store_record(&mut self, age: usize, slot: &Slot) {
-        self.store_slot(slot, (slot.record.state == State::Failed).then_some(RECORDED_ERROR));
+    pub(super) fn store_record(&mut self, age: usize, slot: &Slot) {
+        self.store_slot(slot, (slot.record.state == State::Failed).then_some(RECORDED_ERROR), None);
         if let Some(record) = self.recorder.get_mut(age) {
             record.state = State::Kept;
         }
     }
 
-    pub(super) fn store_slot(&mut self, slot: &Slot, error: Option<SpanError<'_>>) {
+    pub(super) fn store_slot(
+        &mut self,
+        slot: &Slot,
+        error: Option<SpanError<'_>>,
+        description: Option<&Description>,
+    ) {
         let Record { trace_id, parent, start, end, relation, operation: id, .. } = slot.record;
         let operation = &mut self.operations[usize::from(id.0)];
         let annotated = usize::from(slot.annotated).min(TRACE_ANNOTATIONS_MAX);
+        let name = description
+            .map(|it| cut(&it.name))
+            .filter(|it| !it.is_empty() && *it != operation.name);
         let span = SpanData {
             context: slot.context(),
             parent,
             relation: relation.unwrap_or(Relation::ChildOf),
             kind: operation.template.kind,
-            name: &operation.name,
+            name: name.unwrap_or(&operation.name),
             start,
             end,
             annotations: &slot.annotations[..annotated],
@@ -117,6 +128,12 @@ impl Tracer {
         let correction = self.clock.correction(start, end);
         let mut fields = Encoder(&mut self.scratch);
         span.encode(&mut fields, correction.offset_nanos);
+        if let Some(description) = description {
+            fields.raw(&description.attributes);
+        }
+        if name.is_some() {
+            fields.text_attribute(span::ATTRIBUTES, keys::OPERATION, &operation.name);
+        }
         let trigger = slot.trigger.map(|trigger| Annotation::Text(&keys::TRIGGER, trigger.name()));
         operation
             .template

@@ -6,10 +6,13 @@
 //! ```
 //!
 //! Starting and ending only fill a slot. Spans are encoded later, when the caller has sent its replies.
+//! An [`OpenSpan`] takes the same ways without a slot.
 
+mod description;
 mod ending;
 mod keeping;
 mod latencies;
+mod open;
 mod operation;
 mod record;
 mod slab;
@@ -25,9 +28,11 @@ use base::{Instant, Prng};
 use crate::otlp::Source;
 use crate::{
     Annotation, ClusterClock, Histogram, Policy, Randomness, Relation, Ring, SamplingDecision,
-    SpanContext, SpanId, SpanKind, SpanStore, TraceId,
+    SpanContext, SpanId, SpanKind, SpanStore, Thresholds, TraceId,
 };
+pub use description::Description;
 use latencies::Uncounted;
+pub use open::{ClosedSpan, OpenSpan};
 pub use operation::{Interest, Operation, OperationId, Template};
 use record::Record;
 pub use record::{Kept, Subject};
@@ -92,6 +97,11 @@ pub struct Tracer {
     slab: Slab,
     /// The slots that wait for [`Tracer::poll_kept`].
     ended: VecDeque<u16>,
+    /// The number of requests with an [`OpenSpan`], and their traces if a simulator wants them.
+    opened: usize,
+    listed: Option<Vec<TraceId>>,
+    /// The traces whose shared spans are kept, newest first, and how many more of each.
+    wanted: Vec<(TraceId, u8)>,
     recorder: Ring<Record>,
     /// When the last child was written to the recorder.
     child_recorded: Option<Instant>,
@@ -124,6 +134,9 @@ impl Tracer {
             slab: Slab::new(capacity.live_spans),
             ended: VecDeque::with_capacity(capacity.live_spans),
             recorder: Ring::with_bytes(capacity.recorder_bytes),
+            opened: 0,
+            listed: None,
+            wanted: Vec::new(),
             child_recorded: None,
             failover: Instant::ORIGIN,
             uncounted: Uncounted::default(),
@@ -168,30 +181,20 @@ impl Tracer {
         operation: OperationId,
         now: impl FnOnce() -> Instant,
     ) -> SpanHandle {
-        let span_id = self.next_span_id();
-        // Folding a product of a counter is the cheapest generator that passes statistical tests (wyrand).
-        let product =
-            u128::from(self.last_span_id) * u128::from(self.last_span_id ^ 0xe703_7ed1_a0b4_28db);
-        let low = (product >> 64) as u64 ^ product as u64;
-        let (sampler, randomness) =
-            (&mut self.operations[usize::from(operation.0)].sampler, Randomness::from_bits(low));
+        let (span_id, trace_id) = self.next_root_ids();
+        let (sampler, randomness) = (
+            &mut self.operations[usize::from(operation.0)].sampler,
+            Randomness::from_bits(trace_id.0.get() as u64),
+        );
         if self.capacity.recorder_bytes == 0 && sampler.always_rejects(randomness) {
             return SpanHandle::NONE;
         }
         self.slab.prepare();
         let now = now();
         let thresholds = sampler.start_root(now);
-        let decision = thresholds.decide(randomness);
-        let context = SpanContext {
-            trace_id: TraceId(NOT_ZERO | product << 64 | u128::from(low)),
-            span_id,
-            has_random_id: true,
-            explicit_randomness: None,
-            decision,
-            threshold: (decision == SamplingDecision::Sampled).then_some(thresholds.normal()),
-        };
+        let context = root_context(trace_id, span_id, thresholds);
         let Some(slot) = self.slab.insert(&context, operation, now) else {
-            return self.overflow(decision, operation, now);
+            return self.overflow(context.decision, operation, now);
         };
         slot.thresholds = thresholds;
         slot.handle
@@ -237,6 +240,21 @@ impl Tracer {
         };
         (slot.record.parent, slot.record.relation) = (Some(parent.span_id), Some(relation));
         slot.handle
+    }
+
+    /// Starts a request that is only timed, to leave the slots to others.
+    pub fn start_timed(&mut self, operation: OperationId, now: Instant) -> SpanHandle {
+        self.overflow(SamplingDecision::NotSampled, operation, now)
+    }
+
+    #[inline(always)]
+    fn next_root_ids(&mut self) -> (SpanId, TraceId) {
+        let span_id = self.next_span_id();
+        // Folding a product of a counter is the cheapest generator that passes statistical tests (wyrand).
+        let product =
+            u128::from(self.last_span_id) * u128::from(self.last_span_id ^ 0xe703_7ed1_a0b4_28db);
+        let low = (product >> 64) as u64 ^ product as u64;
+        (span_id, TraceId(NOT_ZERO | product << 64 | u128::from(low)))
     }
 
     /// IDs only have to be unique. Adding an odd number visits all values.
@@ -310,12 +328,17 @@ impl Tracer {
 
     /// The number of live spans.
     pub fn live(&self) -> usize {
-        self.slab.used() - self.ended.len()
+        self.slab.used() - self.ended.len() + self.opened
+    }
+
+    /// Makes [`Tracer::open_traces`] include every further [`OpenSpan`], which is slow.
+    pub fn list_open_spans(&mut self) {
+        self.listed.get_or_insert_default();
     }
 
     /// The traces of the spans that are live or not stored yet. This is slow.
     pub fn open_traces(&self) -> impl Iterator<Item = TraceId> {
-        self.slab.traces()
+        self.slab.traces().chain(self.listed.iter().flatten().copied())
     }
 
     /// What was lost so far.
@@ -326,5 +349,19 @@ impl Tracer {
     /// The time from which the flight recorder is complete; `None` if it has overwritten nothing.
     pub fn recorded_since(&self) -> Option<Instant> {
         self.recorder.oldest_if_full().map(|record| record.end)
+    }
+}
+
+#[inline(always)]
+fn root_context(trace_id: TraceId, span_id: SpanId, thresholds: Thresholds) -> SpanContext {
+    let decision = thresholds.decide(Randomness::from_bits(trace_id.0.get() as u64));
+    let threshold = (decision == SamplingDecision::Sampled).then_some(thresholds.normal());
+    SpanContext {
+        trace_id,
+        span_id,
+        has_random_id: true,
+        explicit_randomness: None,
+        decision,
+        threshold,
     }
 }

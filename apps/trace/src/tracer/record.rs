@@ -18,6 +18,11 @@ pub struct Subject {
     pub kind: u8,
 }
 
+impl Subject {
+    /// That of a [shared](super::OpenSpan::is_shared) span.
+    pub const SHARED: Subject = Subject { position: 0, key: 0, kind: u8::MAX };
+}
+
 /// What became of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {
@@ -51,11 +56,13 @@ pub(super) enum Trigger {
     Latency,
     Failover,
     Manual,
+    /// Another span of its trace was kept.
+    Related,
 }
 
 impl Trigger {
     pub(super) fn name(self) -> Name {
-        &["error", "latency", "failover", "manual"][self as usize]
+        &["error", "latency", "failover", "manual", "related"][self as usize]
     }
 }
 

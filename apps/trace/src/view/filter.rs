@@ -13,9 +13,9 @@ use crate::{Span, TraceId};
 pub struct Filter {
     /// Only spans of this trace.
     pub trace_id: Option<TraceId>,
-    /// Only those of this service, unless it is empty.
+    /// Only those of this service, or of requests to it, unless it is empty.
     pub service: String,
-    /// Only those with this name in any letter case, unless it is empty.
+    /// Only those with this name or operation in any letter case, unless it is empty.
     pub operation: String,
     /// Only those that took at least this long.
     pub duration_min: Duration,
@@ -31,9 +31,13 @@ impl Filter {
     pub(crate) fn matches(&self, span: &Span<'_>) -> bool {
         self.trace_id.is_none_or(|id| id == span.trace_id)
             && span.duration >= self.duration_min
-            && (self.operation.is_empty() || self.operation.eq_ignore_ascii_case(span.name()))
+            && (self.operation.is_empty()
+                || self.operation.eq_ignore_ascii_case(span.name())
+                || self.operation.eq_ignore_ascii_case(span.operation()))
             && self.error.is_none_or(|error| error == span.error().is_some())
-            && (self.service.is_empty() || self.service == span.service())
+            && (self.service.is_empty()
+                || self.service == span.service()
+                || span.destinations().contains(&Some(&self.service)))
     }
 
     /// Encodes the filter for another node.

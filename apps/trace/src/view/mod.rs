@@ -39,7 +39,9 @@ impl<'a> Row<'a> {
         let mut start = span.start_unix_nanos.saturating_add_signed(parent.moved_nanos);
         // The clocks of applications are not measured. Without better knowledge, a call takes as long as its
         // reply.
-        if span.is_entry() && !(caller.start_unix_nanos..=caller.end_unix_nanos()).contains(&start)
+        if span.is_entry()
+            && span.node().and(caller.node()).is_none()
+            && !(caller.start_unix_nanos..=caller.end_unix_nanos()).contains(&start)
         {
             start = caller
                 .start_unix_nanos

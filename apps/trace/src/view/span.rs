@@ -61,6 +61,19 @@ impl<'a> Span<'a> {
         self.fields.get(span::NAME).text()
     }
 
+    /// The name under which it is sampled and timed.
+    pub fn operation(&self) -> &'a str {
+        self.text(keys::OPERATION).unwrap_or(self.name())
+    }
+
+    /// The service or container to which it has gone, and the name that its client has asked for.
+    pub fn destinations(&self) -> [Option<&'a str>; 2] {
+        // A span from the flight recorder has nothing but its operation.
+        let asked =
+            self.operation().split_once(' ').filter(|it| matches!(it.0, "mesh" | "container"));
+        [self.text(keys::SERVICE), asked.filter(|_| self.node().is_some()).map(|it| it.1)]
+    }
+
     /// When it ended, in nanoseconds since 1970.
     pub fn end_unix_nanos(&self) -> u64 {
         self.start_unix_nanos.saturating_add(self.duration.as_nanos())

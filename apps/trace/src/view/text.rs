@@ -56,7 +56,11 @@ fn draw(f: &mut fmt::Formatter<'_>, row: &Row<'_>, scale: &Scale) -> fmt::Result
     if row.is_orphan() && !span.is_entry() {
         note(f, format_args!("(missing parent)"))?;
     }
-    let peer = span.integer(keys::PEER).map(|peer| format!(" >{peer}")).unwrap_or_default();
+    let peer = span.integer(keys::PEER).map(|peer| peer.to_string());
+    let [instance, service] = [keys::INSTANCE, keys::SERVICE].map(|key| span.text(key));
+    let to = if span.is_entry() { service } else { instance.or(service) };
+    let peer = peer.as_deref().or(to.filter(|_| span.name() != span.operation()));
+    let peer = peer.map(|peer| format!(" >{peer}")).unwrap_or_default();
     let name = format!("{:indent$}{}{peer}", "", span.name());
     let location = span.node().map_or(span.service().into(), |node| format!("node {node}"));
     let wait = span.text(keys::WAIT).unwrap_or_default();

@@ -232,3 +232,30 @@ fn spans_that_end_together_are_each_counted_once() {
         assert_eq!((histogram.count(), histogram.sum_nanos()), (500, 1_250_000_000));
     }
 }
+
+#[test]
+fn any_number_of_open_spans_leaves_all_slots_free() {
+    let (mut tracer, work) = unsampled();
+    let mut spans: Vec<_> = (0..100_000).map(|_| tracer.open(work, None, at(1)())).collect();
+    let other = tracer.start_root(work, at(2));
+    assert!(tracer.context(other).is_some() && tracer.live() == 100_001);
+    assert!(spans.iter_mut().all(|span| tracer.close(span, false, at(3)()).is_none()));
+    assert_eq!((tracer.live(), tracer.losses()), (1, trace::Losses::default()));
+}
+
+#[test]
+fn a_shared_trace_keeps_recorded_and_later_spans_up_to_a_limit() {
+    for (later, kept) in [(127, 127), (128, 127), (10_000, 127)] {
+        let (mut tracer, work) = unsampled();
+        let parent = tracer.open(work, None, at(1)()).context;
+        let is_kept = |tracer: &mut Tracer, is_shared| {
+            let mut span = tracer.open(work, Some(&parent), at(1)());
+            span.is_shared = is_shared;
+            tracer.close(&mut span, false, at(2)()).is_some()
+        };
+        assert!(!is_kept(&mut tracer, true) && !is_kept(&mut tracer, false));
+        tracer.keep_shared(parent.trace_id);
+        assert_eq!(tracer.store.added(), 1);
+        assert_eq!((0..later).filter(|_| is_kept(&mut tracer, true)).count(), kept);
+    }
+}

@@ -68,7 +68,7 @@ impl Node {
             let Some(kv) = self.state.serving_mut() else { return };
             let Some((socket, request)) = self.clients.poll_request(kv, now) else { return };
             self.has_moved = true;
-            let span = self.start_http_span(&request);
+            let span = self.start_http_span(&request, socket);
             match web::answer(
                 &request,
                 self.clients.gate(),

@@ -25,6 +25,7 @@ impl Node {
     /// Takes the place of an exporter: returns the spans since the last call. The first call only starts
     /// that.
     pub fn collect_spans(&mut self) -> FinishedSpans {
+        self.probe.get().tracer.list_open_spans();
         let store = &mut self.probe.get().tracer.store;
         store.enable_export();
         let batch = store.take_queued(usize::MAX);
@@ -59,19 +60,14 @@ impl Node {
     }
 
     #[inline(never)]
-    pub(super) fn start_http_span(&mut self, request: &net::http::Request) -> SpanHandle {
+    pub(super) fn start_http_span(
+        &mut self,
+        request: &net::http::Request,
+        (nic, id): ConnectionKey,
+    ) -> SpanHandle {
         let Some((name, template)) = web::operation(request) else { return SpanHandle::NONE };
-        let mut telemetry = self.probe.get();
-        let parent = telemetry.parent_in(&request.fields);
-        let span = telemetry.start_request(&name, template, parent.as_ref());
-        if let Some(method) =
-            ["GET", "HEAD", "POST", "PUT", "DELETE"].iter().find(|known| **known == request.method)
-        {
-            telemetry
-                .tracer
-                .annotate(span, trace::Annotation::Text(&"http.request.method", method));
-        }
-        span
+        let client = self.clients.stack(nic).and_then(|stack| stack.remote(id));
+        self.probe.get().start_http(&name, template, request, client)
     }
 
     /// Responds to an HTTP request, and ends its span.

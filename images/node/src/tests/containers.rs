@@ -1,12 +1,14 @@
 //! A whole node with containers, and clients over TCP.
 
 mod calendar;
+mod connections;
 mod health;
 mod migration;
 mod scheduling;
 mod sharing;
 mod snapshots;
 mod telemetry;
+mod traces;
 
 use base::limits::{BLOB_MAX_BYTES, CONTAINER_LOG_BYTES, UPLOAD_IDLE_MAX_MS};
 use net::http::PART_BYTES;

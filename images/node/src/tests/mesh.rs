@@ -1,5 +1,7 @@
 //! The mesh of a whole node, over TCP. The machine with the clients is also its instance.
 
+mod spans;
+
 use mesh::MESH_PORT;
 use net::host::{ConnectionId, Event};
 use serde_json::{Value, json};
@@ -68,7 +70,7 @@ fn a_request_reaches_its_instance_within_its_trace() {
     assert_eq!(split(&world.send(client, "")), (200, "ok".into()));
     let tree = world.json(&format!("/v1/traces/{trace}"));
     let (root, child) = (&tree["spans"][0], &tree["spans"][1]);
-    assert_eq!((&root["name"], &child["name"]), (&json!("mesh orders"), &json!("mesh.try")));
+    assert_eq!((&root["name"], &child["name"]), (&json!("GET"), &json!("GET")));
     assert_eq!(child["attributes"]["server.address"], "10.77.0.2");
     let parent = format!("traceparent: 00-{trace}-{}-01\r\n", child["span_id"].as_str().unwrap());
     for field in [&parent, "tracestate: a=b\r\n", "baggage: c=d\r\n"] {

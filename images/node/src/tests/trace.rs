@@ -181,3 +181,44 @@ fn imports_are_validated_and_limited() {
         [1, 1, 5]
     );
 }
+
+/// Asserts that a span has these attributes; `null` stands for one that it lacks.
+#[track_caller]
+pub(super) fn assert_attributes(span: &serde_json::Value, expected: &serde_json::Value) {
+    for (key, value) in expected.as_object().unwrap() {
+        assert_eq!(&span["attributes"][key], value, "{key} of {span}");
+    }
+}
+
+/// The spans of each trace that a search finds, newest first.
+pub(super) fn search(world: &mut World, query: &str) -> Vec<serde_json::Value> {
+    let found = world.json(&format!("/v1/traces?{query}"));
+    let ids = found["traces"].as_array().unwrap().iter().map(|it| it["trace_id"].as_str().unwrap());
+    ids.map(|id| world.json(&format!("/v1/traces/{id}"))["spans"].take()).collect()
+}
+
+#[test]
+fn spans_of_http_follow_the_conventions_without_keys() {
+    let mut world = World::with("coterie.trace=100%");
+    for (line, operation, name, path) in [
+        ("HEAD /v1/kv/secret", "GET+/v1/kv/KEY", "HEAD /v1/kv/KEY", "/v1/kv/REDACTED"),
+        ("GET /v1/kv?prefix=secret", "GET+/v1/kv", "GET /v1/kv", "/v1/kv"),
+        ("GET /v1/kvv/secret", "HTTP", "GET", "/REDACTED"),
+        (
+            "GET /v1/mesh/routes/a",
+            "GET+/v1/mesh/routes/NAME",
+            "GET /v1/mesh/routes/NAME",
+            "/v1/mesh/routes/a",
+        ),
+    ] {
+        let status = world.exchange(&format!("{line} HTTP/1.1\r\nHost: node:81\r\n\r\n")).status;
+        let span = &search(&mut world, &format!("operation={operation}"))[0][0];
+        assert!(span["name"] == name && !span.to_string().contains("secret"), "{span}");
+        let expected = serde_json::json!({
+            "http.request.method": line.split(' ').next(), "http.route": name.split(' ').nth(1),
+            "url.scheme": "http", "url.path": path, "server.address": "node", "server.port": 81,
+            "client.address": "10.77.0.2", "http.response.status_code": status, "error.type": null,
+        });
+        assert_attributes(span, &expected);
+    }
+}

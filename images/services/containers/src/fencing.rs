@@ -124,6 +124,14 @@ impl Containers {
             // It is about to be stopped, and must not act on what it would learn.
             _ => return,
         };
+        if let Some(mut span) = run.store_call.take() {
+            self.tunnels.program_ends.spans.end_store_call(
+                &mut span,
+                access.operation,
+                &outcome,
+                now,
+            );
+        }
         keys::answer(&mut run.process, access.ticket, access.operation, &outcome, now);
     }
 
@@ -133,7 +141,8 @@ impl Containers {
         let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         if is_owner && *outcome == Outcome::Readable {
-            self.tunnels.calls.open(run.assignment.epoch, stream, service);
+            let parent = self.tunnels.program_ends.spans.context_of((run.assignment.epoch, stream));
+            self.tunnels.calls.open(run.assignment.epoch, stream, service, parent);
         } else {
             run.process.streams_mut().abort(stream);
         }

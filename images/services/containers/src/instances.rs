@@ -1,11 +1,11 @@
 //! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their owner.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, LiteMap};
+use base::{Duration, Instant};
 use mesh_service::Call;
 use sched::state::{Command, Revision, State};
 use sched::{Epoch, Name, ReplicaId};
@@ -34,7 +34,7 @@ struct Instance {
 /// The instances of this node.
 #[derive(Default)]
 pub(super) struct Instances {
-    instances: LiteMap<Listener, Instance>,
+    instances: BTreeMap<Listener, Instance>,
     timers: BTreeSet<(Instant, Listener)>,
 }
 

@@ -14,19 +14,30 @@ use wasi::{Operation, Process};
 /// `COUNT` is only a hint, so a page needs room for more.
 const SCAN_COUNT: usize = WASI_LISTED_KEYS_MAX / 4;
 
+/// The name of the command.
+pub(super) fn name_of(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Get => "GET",
+        Operation::Put | Operation::Create => "SET",
+        Operation::Append => "APPEND",
+        Operation::Overwrite(_) => "SETRANGE",
+        Operation::Delete => "DEL",
+        Operation::List => "SCAN",
+    }
+}
+
 /// `None` if the store would refuse it.
 pub(super) fn command(request: &wasi::Request) -> Option<Command> {
     let (key, value) = (Bytes::from(request.key.clone()), Bytes::from(request.value.clone()));
+    let name = Bytes::from(name_of(request.operation));
     let words: &[Bytes] = match request.operation {
-        Operation::Get => &["GET".into(), key],
-        Operation::Put => &["SET".into(), key, value],
-        Operation::Create => &["SET".into(), key, value, "NX".into()],
-        Operation::Append => &["APPEND".into(), key, value],
-        Operation::Overwrite(offset) => &["SETRANGE".into(), key, offset.to_string().into(), value],
-        Operation::Delete => &["DEL".into(), key],
+        Operation::Get | Operation::Delete => &[name, key],
+        Operation::Put | Operation::Append => &[name, key, value],
+        Operation::Create => &[name, key, value, "NX".into()],
+        Operation::Overwrite(offset) => &[name, key, offset.to_string().into(), value],
         Operation::List => {
             let cursor = if key.is_empty() { "0".into() } else { key };
-            &["SCAN".into(), cursor, "COUNT".into(), SCAN_COUNT.to_string().into()]
+            &[name, cursor, "COUNT".into(), SCAN_COUNT.to_string().into()]
         }
     };
     Command::parse(words).ok()

@@ -60,7 +60,6 @@ use programs::Programs;
 use requests::{DryRuns, Pending};
 use runs::{Assignment, RunningReplicas};
 use snapshots::Snapshots;
-use spans::Spans;
 use tunnels::Tunnels;
 use uploads::Uploads;
 
@@ -91,7 +90,6 @@ pub struct Containers {
     runs: RunningReplicas,
     tunnels: Tunnels,
     migrations: Migrations,
-    spans: Spans,
     fences: Fences,
     instances: Instances,
     logs: Logs,
@@ -152,9 +150,8 @@ impl Containers {
             programs: Programs::new(program_bytes),
             assignments: VecDeque::new(),
             runs: RunningReplicas::default(),
-            tunnels: Tunnels::new(id, Spans::new(probe.clone()), seed),
+            tunnels: Tunnels::new(id, probe, seed),
             migrations: Migrations::default(),
-            spans: Spans::new(probe.clone()),
             fences: Fences::default(),
             instances: Instances::default(),
             logs: Logs::new(log_bytes),

@@ -259,6 +259,7 @@ impl Containers {
             );
         }
         self.tunnels.calls.cancel(*epoch, None);
+        self.tunnels.program_ends.spans.forget(*epoch);
         self.fences.forget(id);
         self.is_state_changed = true;
     }
@@ -269,8 +270,12 @@ impl Containers {
         let (process, owner) = (&mut run.process, (self.id.into(), run.assignment.epoch));
         while let Some(output) = process.poll_output() {
             match output {
-                wasi::Output::Open { stream, service } => match service.parse() {
-                    Ok(service) => fences.open(id, stream, service, outbox),
+                wasi::Output::Open { stream, service } => match service.parse::<sched::Name>() {
+                    Ok(service) => {
+                        let cause = process.streams().cause(stream);
+                        tunnels.program_ends.trace_opening((owner.1, stream), &service, cause, now);
+                        fences.open(id, stream, service, outbox);
+                    }
                     Err(_) => process.streams_mut().abort(stream),
                 },
                 wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
@@ -285,6 +290,9 @@ impl Containers {
                     let access = Access { run: id, ticket, operation: request.operation };
                     if let Some(outcome) = fences.access(access, request, owner, outbox) {
                         keys::answer(process, ticket, access.operation, &outcome, now);
+                    } else {
+                        let cause = process.streams().served();
+                        run.store_call = tunnels.program_ends.trace_store_call(owner.1, cause, now);
                     }
                 }
             }

@@ -56,6 +56,8 @@ pub(super) struct RunningReplica {
     /// How long it waits after each slice, so that a migration catches up with it, and until when.
     pub(super) rest: Duration,
     pub(super) rests_until: Option<Instant>,
+    /// The span of the call to the store that it waits for.
+    pub(super) store_call: Option<trace::OpenSpan>,
     is_queued: bool,
     due: Option<Instant>,
 }
@@ -74,6 +76,7 @@ impl RunningReplica {
             is_frozen: false,
             rest: Duration::ZERO,
             rests_until: None,
+            store_call: None,
             is_queued: false,
             due: None,
         }

@@ -1,23 +1,29 @@
-//! Makes a span of each connection that is offered to a program, and a trace of each migration.
-//!
-//! A connection may last for days, so its span is made when it ends. Until then it would take one of the
-//! tracer's few slots from requests.
+//! Makes a span of each request that a program serves, with children for its calls, and a trace of each
+//! migration.
 
+mod calls;
+
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{Instant, NodeId};
-use sched::Name;
+use base::{Instant, LiteMap, NodeId};
 use sched::state::{self, Measurement};
+use sched::{Epoch, Name, ReplicaId};
 use telemetry::Probe;
-use trace::{Annotation, Interest, OperationId, Relation, SpanError, SpanKind, Template};
+use trace::{
+    Annotation, Description, Interest, OpenSpan, OperationId, Relation, SpanContext, SpanError,
+    SpanKind, Template, keys,
+};
 
 use super::runs::Assignment;
 
 /// So many containers have an operation of their own, as in the mesh.
 const OPERATIONS_MAX: usize = 16;
+/// So many calls of one request get a span. A TCP connection is one request, and may last for days.
+const CALLS_MAX: u64 = 100;
 
-const CONNECTION: Template =
+const REQUEST: Template =
     Template { kind: SpanKind::Server, interest: Interest::Normal, attributes: &[] };
 
 const MIGRATION: Template =
@@ -31,14 +37,21 @@ pub(super) struct MigrationTimes {
     pub(super) ended: Instant,
 }
 
-/// What the span of a connection begins with.
-pub(super) struct Opening {
-    operation: OperationId,
-    replica: Annotation,
-    at: Instant,
+/// The span of a request that a program is serving.
+pub(super) struct RequestSpan {
+    span: OpenSpan,
+    replica: ReplicaId,
+    origin: Epoch,
+    /// The bytes that its connection had carried before, to the program and from it.
+    earlier_bytes: (u64, u64),
+    /// When the program has last sent something.
+    pub(super) answered: Option<Instant>,
+    /// Whether the program was still busy with an earlier request of the connection.
+    pub(super) overlaps: bool,
+    calls: u64,
 }
 
-/// How a connection has ended.
+/// How a request or its connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CloseReason {
     Closed,
@@ -47,77 +60,104 @@ pub(super) enum CloseReason {
     Aborted,
     Refused,
     Stopped,
+    /// The connection stays open for the next request …
+    Answered,
+    /// … or carries several from now on.
+    Shared,
+    /// It goes on at another node.
+    Moved,
 }
 
 pub(super) struct Spans {
     probe: Probe,
-    named: Vec<Name>,
+    named: Vec<(Name, OperationId)>,
+    /// The streams that each program has opened.
+    outgoing: LiteMap<Epoch, Vec<calls::Outgoing>>,
 }
 
 impl Spans {
     pub(super) fn new(probe: Probe) -> Spans {
-        Spans { probe, named: Vec::new() }
+        Spans { probe, named: Vec::new(), outgoing: LiteMap::new() }
     }
 
-    /// A connection that has arrived at this time is offered to a replica.
-    pub(super) fn open(&mut self, assignment: &Assignment, at: Instant) -> Option<Opening> {
-        let replica = &assignment.replica;
-        let (mut telemetry, name) = (self.probe.get(), &replica.container);
+    /// A request of this span begins on a connection that has carried so many bytes.
+    pub(super) fn open(
+        &mut self,
+        assignment: &Assignment,
+        parent: &SpanContext,
+        earlier_bytes: (u64, u64),
+        now: Instant,
+    ) -> Option<Box<RequestSpan>> {
+        let (mut telemetry, name) = (self.probe.get(), &assignment.replica.container);
         if !telemetry.is_on() {
             return None;
         }
-        if self.named.len() < OPERATIONS_MAX && !self.named.contains(name) {
-            self.named.push(name.clone());
-        }
-        // Attributes cannot hold a name. The first epoch is part of the instance's ID in the mesh.
-        let (name, replica) = if self.named.contains(name) {
-            let number = Annotation::Integer(&"container.replica", replica.number.into());
-            (format!("container {name}"), number)
-        } else {
-            (
-                "container".into(),
-                Annotation::Integer(&"container.origin", assignment.origin.0 as i64),
-            )
+        let operation = match self.named.iter().find(|(other, _)| other == name) {
+            Some((_, operation)) => *operation,
+            None if self.named.len() == OPERATIONS_MAX => {
+                telemetry.tracer.operation("container", REQUEST)
+            }
+            None => {
+                let operation = telemetry.tracer.operation(&format!("container {name}"), REQUEST);
+                self.named.push((name.clone(), operation));
+                operation
+            }
         };
-        Some(Opening { operation: telemetry.tracer.operation(&name, CONNECTION), replica, at })
+        let mut span = telemetry.tracer.open(operation, Some(parent), now);
+        span.is_shared = true;
+        let (replica, origin) = (assignment.replica.clone(), assignment.origin);
+        let (answered, overlaps, calls) = Default::default();
+        Some(Box::new(RequestSpan {
+            span,
+            replica,
+            origin,
+            earlier_bytes,
+            answered,
+            overlaps,
+            calls,
+        }))
     }
 
-    /// It has carried so many bytes to the program, and from it.
+    /// A request is over, and its connection has carried so many bytes.
     pub(super) fn end(
-        &mut self,
-        opening: Opening,
+        &self,
+        request: &mut RequestSpan,
         (received, sent): (u64, u64),
         reason: CloseReason,
     ) {
-        let mut telemetry = self.probe.get();
-        if !telemetry.is_on() {
-            return;
-        }
-        let (outcome, error): (trace::Name, _) = match reason {
-            CloseReason::Closed => (&"closed", None),
-            CloseReason::Reset => (&"reset", None),
+        let (outcome, error) = match reason {
+            CloseReason::Answered => ("answered", None),
+            CloseReason::Shared => ("shared", None),
+            CloseReason::Moved => ("moved", None),
+            CloseReason::Closed => ("closed", None),
+            CloseReason::Reset => ("reset", None),
             CloseReason::Aborted => {
-                (&"aborted", Some("the program has trapped, or left input unread"))
+                ("aborted", Some("the program has trapped, or left input unread"))
             }
-            CloseReason::Refused => (&"refused", Some("the program has closed its listener")),
-            CloseReason::Stopped => (&"stopped", Some("the replica was stopped")),
+            CloseReason::Refused => ("refused", Some("the program has closed its listener")),
+            CloseReason::Stopped => ("stopped", Some("the replica was stopped")),
         };
-        let (now, tracer) = (telemetry.now(), &mut telemetry.tracer);
-        let span = tracer.start_root(opening.operation, || opening.at);
-        for attribute in [
-            opening.replica,
-            Annotation::Integer(&"container.received_bytes", received as i64),
-            Annotation::Integer(&"container.sent_bytes", sent as i64),
-            Annotation::Text(&"container.outcome", outcome),
-        ] {
-            tracer.annotate(span, attribute);
+        let mut telemetry = self.probe.get();
+        // The news that the answer was complete comes later.
+        let end = request
+            .answered
+            .filter(|_| reason == CloseReason::Answered)
+            .unwrap_or(telemetry.iteration);
+        let Some(closed) = telemetry.tracer.close(&mut request.span, error.is_some(), end) else {
+            return;
+        };
+        let mut span = Description::default();
+        span.text(keys::SERVICE, request.replica.container.as_str())
+            .integer("container.replica", request.replica.number.into())
+            .integer("container.origin", request.origin.0)
+            .integer("container.received_bytes", received - request.earlier_bytes.0)
+            .integer("container.sent_bytes", sent.saturating_sub(request.earlier_bytes.1))
+            .text("container.outcome", outcome);
+        if request.calls > CALLS_MAX {
+            span.integer("container.untraced_calls", request.calls - CALLS_MAX);
         }
-        match error {
-            Some(message) => {
-                tracer.fail(span, SpanError { kind: outcome, message, stack: &[] }, now)
-            }
-            None => telemetry.end_request(span, None),
-        }
+        error.into_iter().for_each(|message| span.fail(&outcome, message));
+        telemetry.store(closed, &span);
     }
 
     /// A migration from this node to another has ended.

@@ -1,35 +1,41 @@
 //! Makes a span of each request through the mesh, with a child for each try, and passes the context on.
 
+mod describing;
+
+use alloc::boxed::Box;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::net::SocketAddr;
 
 use base::Instant;
 use mesh::ServiceMesh;
 use mesh::config::Name;
 use proxy::{
-    AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, PortUse, RequestHead,
-    ResponseHead, Routing, Target,
+    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, PortUse,
+    RequestHead, ResponseHead, Routing, Target,
 };
-use telemetry::{HTTP, Probe};
-use trace::propagation::{self, Baggage, Incoming, TraceState};
+use service::{StreamId, Streams};
+use telemetry::conventions::Excerpt;
+use telemetry::{Label, Probe};
+use trace::propagation::{self, Baggage, Incoming, traceparent};
 use trace::{
-    Annotation, Interest, OperationId, Relation, SpanContext, SpanError, SpanHandle, SpanKind,
-    Template, Tracer, keys,
+    Annotation, Interest, OperationId, SpanContext, SpanKind, Template, Threshold, Tracer, keys,
 };
+
+use describing::{Protocol, RequestSpans, TARGET, Try};
 
 /// So many host names have an operation of their own, with its sampling rate and its histogram. The tracer
 /// has few, and other services need some.
 const OPERATIONS_MAX: usize = 16;
 
+const REQUEST: Template = Template { kind: SpanKind::Server, attributes: &[], ..TRY };
 const TRY: Template = Template {
     kind: SpanKind::Client,
     interest: Interest::Normal,
     attributes: &[Annotation::Text(&keys::WAIT, &"service")],
 };
-
-const STATUS: &str = "http.response.status_code";
 
 /// The mesh, and the tracing of its requests.
 pub(super) struct Traced {
@@ -38,53 +44,36 @@ pub(super) struct Traced {
     operations: Vec<(Name, OperationId)>,
     /// For the other hosts, and for tries.
     shared: Option<[OperationId; 2]>,
+    /// For connections to containers, until the proxy's turn is over.
+    labels: Vec<(StreamId, Label)>,
 }
 
 pub(super) struct Request {
     inner: mesh::Request,
-    /// A mirrored request has none.
-    span: SpanHandle,
-    /// The parent of its tries, unless it is not traced.
-    context: Option<SpanContext>,
-    state: TraceState,
+    /// `None` if it is not traced, or has become a plain byte stream.
+    spans: Option<Box<RequestSpans>>,
 }
 
 pub(super) struct Attempt {
     inner: mesh::Attempt,
-    span: SpanHandle,
-    has_server_error: bool,
-}
-
-/// Ends a span. Failures of the client are not errors of the mesh.
-fn end(
-    tracer: &mut Tracer,
-    span: SpanHandle,
-    failure: Option<Failure>,
-    has_server_error: bool,
-    now: Instant,
-) {
-    let (kind, message) = match failure {
-        Some(
-            Failure::ClientGone | Failure::NoRoute | Failure::RateLimited | Failure::BadRequest,
-        )
-        | None
-            if !has_server_error =>
-        {
-            return tracer.end(span, || now);
-        }
-        Some(failure) => (failure.name(), "no complete response from an instance"),
-        None => ("5xx", "the instance has answered with an error"),
-    };
-    tracer.fail(span, SpanError { kind, message, stack: &[] }, now);
+    /// Its place among the tries of its request.
+    number: usize,
+    /// Its connection, if that leads to a container and has its label.
+    labelled: Option<StreamId>,
 }
 
 impl Traced {
     pub(super) fn new(mesh: ServiceMesh, probe: Probe) -> Traced {
-        Traced { mesh, probe, operations: Vec::new(), shared: None }
+        Traced { mesh, probe, operations: Vec::new(), shared: None, labels: Vec::new() }
     }
 
     pub(super) fn untraced(inner: mesh::Request) -> Request {
-        Request { inner, span: SpanHandle::NONE, context: None, state: TraceState::default() }
+        Request { inner, spans: None }
+    }
+
+    /// Tells containers which requests the proxy has sent them. They get no bytes before that.
+    pub(super) fn label_streams(&mut self, streams: &mut dyn Streams) {
+        self.labels.drain(..).for_each(|(id, label)| streams.get(id).add_label(label));
     }
 
     /// How the trace of a request would be sampled.
@@ -117,55 +106,97 @@ impl Traced {
         }
     }
 
-    /// Starts the span of a request that has been routed.
+    /// Starts the span of a request that has been routed. `asked` is how it has arrived.
     fn start(
         &mut self,
-        (inner, routing): (mesh::Request, Routing<mesh::Request>),
-        head: Option<&RequestHead>,
+        request: &mesh::Request,
+        mut asked: Excerpt,
+        head: Option<&mut RequestHead>,
+        client: SocketAddr,
         now: Instant,
-    ) -> (Request, Routing<Request>) {
-        let mut request = Traced::untraced(inner);
+    ) -> Box<RequestSpans> {
         let telemetry = &mut *self.probe.get();
-        if telemetry.is_on() && !request.inner.is_internal() {
-            let incoming = head.filter(|head| head.fields.get("traceparent").is_some());
-            let Incoming { parent, state, rejected, .. } =
-                incoming.map(|head| propagation::extract(head.fields.iter())).unwrap_or_default();
-            telemetry.count_rejected(rejected);
-            let tracer = &mut telemetry.tracer;
-            let [other, _] = *self.shared.get_or_insert_with(|| {
-                [tracer.operation("mesh", HTTP), tracer.operation("mesh.try", TRY)]
-            });
-            let name = self.mesh.name_of(&request.inner);
-            let operation = name
-                .and_then(|name| operation_of(&mut self.operations, name, tracer))
-                .unwrap_or(other);
-            request.span = match parent {
-                Some(parent) => tracer.start_remote(operation, &parent, now),
-                None => tracer.start_root(operation, || now),
-            };
-            (request.context, request.state) = (tracer.context(request.span), state);
-        }
-        let routing = match routing {
-            Routing::Respond(response) => Routing::Respond(response),
-            Routing::Forward { plan, mirrors } => {
-                let (span, context) = (SpanHandle::NONE, request.context);
-                let copy = |(inner, plan)| {
-                    (Request { inner, span, context, state: request.state.clone() }, plan)
-                };
-                Routing::Forward { plan, mirrors: mirrors.into_iter().map(copy).collect() }
-            }
+        let tracer = &mut telemetry.tracer;
+        let [other, _] = *self.shared.get_or_insert_with(|| {
+            [tracer.operation("mesh", REQUEST), tracer.operation("mesh.try", TRY)]
+        });
+        let name = self.mesh.name_of(request);
+        let operation =
+            name.and_then(|name| operation_of(&mut self.operations, name, tracer)).unwrap_or(other);
+        let Some(head) = head else {
+            let parent =
+                telemetry.calls.iter().find(|it| it.from == client).and_then(|it| it.parent);
+            let mut span = tracer.open(operation, parent.as_ref(), now);
+            span.is_shared = parent.is_some();
+            return RequestSpans::new(span, Protocol::Tcp, asked, client);
         };
-        (request, routing)
+        let incoming =
+            head.fields.get("traceparent").map(|_| propagation::extract(head.fields.iter()));
+        let span = tracer.open(operation, incoming.as_ref().and_then(|it| it.parent.as_ref()), now);
+        asked.push(if head.target == asked.get(TARGET) { "" } else { &head.target });
+        if span.context.is_sampled() {
+            asked.push(
+                head.fields
+                    .get("user-agent")
+                    .and_then(|it| str::from_utf8(it).ok())
+                    .unwrap_or_default(),
+            );
+        }
+        if span.context.is_sampled() || incoming.is_some() {
+            let incoming = incoming.unwrap_or_default();
+            telemetry.count_rejected(incoming.rejected);
+            pass_context_on(&mut head.fields, &incoming, &span.context);
+        }
+        RequestSpans::new(span, Protocol::of(head), asked, client)
     }
 
-    /// A connection has become a plain byte stream, which may last for days: its spans end here.
-    fn end_early(&mut self, request: &mut Request, attempt: &mut Attempt) {
-        let mut telemetry = self.probe.get();
-        let now = telemetry.now();
-        for span in [&mut attempt.span, &mut request.span] {
-            end(&mut telemetry.tracer, core::mem::take(span), None, false, now);
+    /// Ends the spans of a request. Those of a plain byte stream, which may last for days, end at its start.
+    fn end(&mut self, request: &mut Request, outcome: Outcome, now: Instant) {
+        if let (Some(mut spans), Some([_, tries])) = (request.spans.take(), self.shared) {
+            spans.end(outcome, tries, (&self.mesh, &request.inner), &mut self.probe.get(), now);
         }
     }
+}
+
+/// Sets the context that instances get, except for the ID of each try.
+///
+/// Applications follow the decision that they are given. So unless the mesh keeps its own spans, it leaves
+/// the fields as they have come, and only removes what is invalid.
+fn pass_context_on(fields: &mut Fields, incoming: &Incoming, own: &SpanContext) {
+    if incoming.rejected.traceparent {
+        fields.remove("traceparent");
+    }
+    if own.is_sampled() || incoming.rejected.traceparent || incoming.rejected.tracestate {
+        fields.remove("tracestate");
+    }
+    if own.is_sampled() {
+        // An application also samples requests that the mesh does not. With the mesh's threshold, its spans
+        // would stand for those a second time.
+        let threshold = own.threshold.filter(|it| *it == Threshold::ALWAYS);
+        let context = incoming.parent.unwrap_or(SpanContext { threshold, ..*own });
+        // Baggage passes through as it is.
+        for (name, value) in propagation::inject(&context, &incoming.state, &Baggage::default()) {
+            fields.set(name, value.as_bytes());
+        }
+    }
+}
+
+/// Joins a request and its mirrors to their spans.
+#[inline]
+fn with_spans(
+    (inner, routing): (mesh::Request, Routing<mesh::Request>),
+    spans: Option<Box<RequestSpans>>,
+) -> (Request, Routing<Request>) {
+    let routing = match routing {
+        Routing::Respond(response) => Routing::Respond(response),
+        Routing::Forward { plan, mirrors } => {
+            let copy = |((inner, plan), number)| {
+                (Request { inner, spans: spans.as_ref().map(|it| it.mirrored(number)) }, plan)
+            };
+            Routing::Forward { plan, mirrors: mirrors.into_iter().zip(1..).map(copy).collect() }
+        }
+    };
+    (Request { inner, spans }, routing)
 }
 
 fn operation_of(
@@ -176,8 +207,8 @@ fn operation_of(
     if let Some((_, operation)) = known.iter().find(|(other, _)| other == name) {
         return Some(*operation);
     }
-    let operation =
-        (known.len() < OPERATIONS_MAX).then(|| tracer.operation(&format!("mesh {name}"), HTTP))?;
+    let operation = (known.len() < OPERATIONS_MAX)
+        .then(|| tracer.operation(&format!("mesh {name}"), REQUEST))?;
     known.push((name.clone(), operation));
     Some(operation)
 }
@@ -196,8 +227,17 @@ impl Director for Traced {
         client: SocketAddr,
         now: Instant,
     ) -> (Request, Routing<Request>) {
+        // A rule may rewrite the head.
+        let asked = self
+            .probe
+            .get()
+            .is_on()
+            .then(|| Excerpt::new(&[&head.method, &head.authority, &head.target]));
         let routed = self.mesh.route(head, client, now);
-        self.start(routed, Some(head), now)
+        let spans = asked
+            .filter(|_| !routed.0.is_internal())
+            .map(|asked| self.start(&routed.0, asked, Some(head), client, now));
+        with_spans(routed, spans)
     }
 
     fn route_connection(
@@ -208,7 +248,10 @@ impl Director for Traced {
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let routed = self.mesh.route_connection(port, server_name, client, now);
-        self.start(routed, None, now)
+        let asked =
+            self.probe.get().is_on().then(|| Excerpt::new(&["", server_name.unwrap_or_default()]));
+        let spans = asked.map(|asked| self.start(&routed.0, asked, None, client, now));
+        with_spans(routed, spans)
     }
 
     fn begin_attempt(
@@ -220,38 +263,35 @@ impl Director for Traced {
     ) -> Result<(Attempt, Target), Failure> {
         let (inner, target) =
             self.mesh.begin_attempt(&mut request.inner, kind, head.as_deref_mut(), now)?;
-        let mut attempt = Attempt { inner, span: SpanHandle::NONE, has_server_error: false };
-        let Some((parent, [_, operation])) = request.context.zip(self.shared) else {
-            return Ok((attempt, target));
-        };
-        let tracer = &mut self.probe.get().tracer;
-        let is_mirrored = request.span == SpanHandle::NONE;
-        let relation = if is_mirrored { Relation::FollowsFrom } else { Relation::ChildOf };
-        attempt.span = tracer.start_child(operation, &parent, relation, || now);
-        if let IpAddr::V4(address) = target.address.ip() {
-            tracer.annotate(attempt.span, Annotation::Address(&"server.address", address));
-        }
-        tracer.annotate(
-            attempt.span,
-            Annotation::Integer(&"server.port", target.address.port().into()),
-        );
-        let why: trace::Name = match kind {
-            _ if is_mirrored => &"mirror",
-            AttemptKind::First => &"first",
-            AttemptKind::Unsent | AttemptKind::Retry => &"retry",
-            AttemptKind::Hedge => &"hedge",
-        };
-        tracer.annotate(attempt.span, Annotation::Text(&keys::TRY, why));
-        if let Some(head) = head {
-            // Baggage passes through as it is.
-            let context = tracer.context(attempt.span).unwrap_or(parent);
-            head.fields.remove("tracestate");
-            for (name, value) in propagation::inject(&context, &request.state, &Baggage::default())
-            {
-                head.fields.set(name, value.as_bytes());
+        let mut number = 0;
+        if let Some(spans) = &mut request.spans {
+            number = spans.add_try(Try::new(kind, target, inner.instance(), now));
+            if let Some(head) = head.filter(|_| spans.span.context.is_sampled()) {
+                head.fields
+                    .set("traceparent", traceparent::format(&spans.context_of(number)).as_bytes());
             }
         }
-        Ok((attempt, target))
+        Ok((Attempt { inner, number, labelled: None }, target))
+    }
+
+    fn handle_sending(
+        &mut self,
+        request: &mut Request,
+        attempt: &mut Attempt,
+        stream: proxy::StreamId,
+    ) {
+        let id = StreamId::from_number(stream.0);
+        if id.is_local()
+            && let Some(spans) = &mut request.spans
+            && attempt.labelled.replace(id) != Some(id)
+        {
+            spans.span.is_shared = true;
+            self.labels.push((id, Label::Span(Rc::new(spans.context_of(attempt.number)))));
+            if let Some(call) = self.probe.get().calls.iter_mut().find(|it| it.from == spans.client)
+            {
+                call.onward = Some(stream.0);
+            }
+        }
     }
 
     fn handle_response(
@@ -261,13 +301,11 @@ impl Director for Traced {
         head: &mut ResponseHead,
         now: Instant,
     ) -> bool {
-        self.probe
-            .get()
-            .tracer
-            .annotate(attempt.span, Annotation::Integer(&STATUS, head.status.into()));
-        attempt.has_server_error = head.status >= 500;
+        if let Some(spans) = &mut request.spans {
+            spans.try_mut(attempt.number).ending.status = Some(head.status);
+        }
         if head.status == 101 {
-            self.end_early(request, attempt);
+            self.end(request, Outcome { status: Some(101), failure: None }, now);
         }
         self.mesh.handle_response(&mut request.inner, &mut attempt.inner, head, now)
     }
@@ -277,7 +315,7 @@ impl Director for Traced {
     }
 
     fn handle_established(&mut self, request: &mut Request, attempt: &mut Attempt, now: Instant) {
-        self.end_early(request, attempt);
+        self.end(request, Outcome { status: None, failure: None }, now);
         self.mesh.handle_established(&mut request.inner, &mut attempt.inner, now);
     }
 
@@ -288,9 +326,14 @@ impl Director for Traced {
         outcome: AttemptOutcome,
         now: Instant,
     ) {
-        let failure =
-            if let AttemptOutcome::Failed(failure) = outcome { Some(failure) } else { None };
-        end(&mut self.probe.get().tracer, attempt.span, failure, attempt.has_server_error, now);
+        if let Some(spans) = &mut request.spans {
+            spans.end_try(attempt.number, outcome, now);
+            if let Some(id) = attempt.labelled {
+                let is_complete = matches!(outcome, AttemptOutcome::Completed { .. });
+                self.labels
+                    .push((id, if is_complete { Label::Answered } else { Label::Abandoned }));
+            }
+        }
         self.mesh.end_attempt(&mut request.inner, attempt.inner, outcome, now);
     }
 
@@ -298,28 +341,8 @@ impl Director for Traced {
         self.mesh.explain_failure(&request.inner, response);
     }
 
-    fn end_request(&mut self, request: Request, outcome: Outcome, now: Instant) {
-        let tracer = &mut self.probe.get().tracer;
-        if let Some(status) = outcome.status {
-            tracer.annotate(request.span, Annotation::Integer(&STATUS, status.into()));
-        }
-        if let Some(failure) = outcome.failure {
-            tracer.annotate(
-                request.span,
-                Annotation::Text(&keys::FAILURE, &FAILURES[failure as usize]),
-            );
-        }
-        end(tracer, request.span, outcome.failure, outcome.status >= Some(500), now);
+    fn end_request(&mut self, mut request: Request, outcome: Outcome, now: Instant) {
+        self.end(&mut request, outcome, now);
         self.mesh.end_request(request.inner, outcome, now);
     }
 }
-
-/// An attribute needs a reference to the name.
-static FAILURES: [&str; Failure::ALL.len()] = {
-    let (mut names, mut index) = ([""; Failure::ALL.len()], 0);
-    while index < names.len() {
-        names[index] = Failure::ALL[index].name();
-        index += 1;
-    }
-    names
-};

@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 
 use base::Duration;
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_SEARCH_MAX, TRACE_TRIGGERS_PER_SECOND};
+use base::notation::Unit;
 use bytes::Bytes;
 use net::http;
 use service::{ErrorCode, Request, RouteArguments, ServiceError, invalid, parse};
-use telemetry::{Sampling, decimal};
+use telemetry::Sampling;
 use trace::{Filter, TraceId};
 
 use super::queries::{Format, Question, Topic};
@@ -93,7 +94,7 @@ fn add_condition(filter: &mut Filter, limit: &mut usize, word: &[u8]) -> Option<
         _ if value.len() > TRACE_MESSAGE_MAX_BYTES => return None,
         "service" => filter.service = String::from(value),
         "operation" => filter.operation = String::from(value),
-        "min_ms" => filter.duration_min = Duration::from_nanos(decimal(value, 6)?),
+        "min_ms" => filter.duration_min = Duration::from_nanos(Unit::MS.parse_exact(value).ok()?),
         "error" => filter.error = Some(value.parse().ok()?),
         "limit" => {
             *limit = value.parse().ok().filter(|limit| (1..=TRACE_SEARCH_MAX).contains(limit))?

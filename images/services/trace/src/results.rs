@@ -105,8 +105,9 @@ impl Results {
         }
         let index =
             self.summaries.partition_point(|listed| listed.start_unix_nanos >= start_unix_nanos);
+        let service = span.destinations().into_iter().flatten().next().unwrap_or(span.service());
         let (name, service) =
-            (printable(span.name(), NAME_COLUMNS), printable(span.service(), NAME_COLUMNS));
+            (printable(span.operation(), NAME_COLUMNS), printable(service, NAME_COLUMNS));
         let (node, has_failed) = (span.node(), span.error().is_some());
         self.summaries.insert(
             index,

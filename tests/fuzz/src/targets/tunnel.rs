@@ -3,6 +3,7 @@
 use base::codec::{Reader, Writer};
 use base::limits::TUNNEL_WINDOW_BYTES;
 use base::{Duration, Instant};
+use telemetry::Label;
 use tunnel::{End, Segment};
 
 use crate::input::Input;
@@ -43,6 +44,9 @@ fn receive(end: &mut End, input: &mut Input<'_>, now: Instant) {
     bytes[0] = input.u8() % 40;
     if input.below(8) == 0 {
         bytes = input.flip_bits(bytes);
+    }
+    if let Ok(label) = Label::decode(&bytes) {
+        assert_eq!(Label::decode(&label.encode()), Ok(label));
     }
     if let Ok(segment) = Segment::read(&mut Reader::new(&bytes)) {
         end.handle_segment(&segment, &mut |data| data.len().min(room), now);

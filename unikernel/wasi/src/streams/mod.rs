@@ -1,5 +1,6 @@
 //! Numbered byte streams between a process and its owner.
 
+mod causes;
 mod saving;
 
 use alloc::collections::VecDeque;
@@ -12,6 +13,7 @@ use crate::config::Limits;
 use crate::errno::{Errno, require};
 use crate::heap::{self, OutOfMemory};
 use crate::process::Output;
+use causes::Turn;
 
 /// Identifies a stream within one process, on any machine. IDs are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -72,6 +74,7 @@ struct Stream {
     /// The owner has been told that it is closed.
     is_released: bool,
     notices: Notices,
+    turn: Turn,
 }
 
 /// What the owner has yet to be told. This is not saved: the owner of a restored process is told everything.
@@ -254,7 +257,8 @@ impl Streams {
     pub(crate) fn open(&mut self, service: &[u8]) -> Result<StreamId, Errno> {
         let (service, notices) =
             (heap::copy(service)?, Notices { open: true, ..Notices::default() });
-        self.add(Stream { is_outbound: true, service, notices, ..Stream::default() })
+        let turn = Turn::Calling(self.served());
+        self.add(Stream { is_outbound: true, turn, service, notices, ..Stream::default() })
     }
 
     pub(crate) fn backlog(&self, listener: u8) -> usize {
@@ -316,16 +320,20 @@ impl Streams {
         bytes.extend_from_slice(&back[..count - bytes.len()]);
         if !peeks && count > 0 {
             stream.drop_input(count);
+            if !stream.is_outbound {
+                stream.turn = Turn::Asked;
+            }
         }
         Ok(bytes)
     }
 
     /// Queues bytes, which are [writable](Self::writable).
     pub(crate) fn write(&mut self, id: StreamId, bytes: &[u8]) -> Result<(), Errno> {
-        let limit = self.buffer_bytes;
+        let (limit, turn) =
+            (self.buffer_bytes, self.turn_after_write(self.get(id).ok_or(Errno::Badf)?));
         let stream = self.get_mut(id).ok_or(Errno::Badf)?;
         heap::append(&mut stream.output, bytes, limit)?;
-        stream.notices.readable = true;
+        (stream.notices.readable, stream.turn) = (true, turn);
         Ok(())
     }
 

@@ -105,6 +105,7 @@ impl Stream {
             is_deaf: l.flag(),
             is_reset: l.flag(),
             is_released: l.flag(),
+            turn: Default::default(),
             notices: Notices { open: true, readable: true, writable: true, awaits_credit: true },
         })
     }

@@ -5,7 +5,7 @@ use net::host::ConnectionId;
 use super::*;
 
 /// Echoes one connection after the other. For each read, it first executes `work`, and prints a dot.
-fn echo(prepare: &str, work: &str) -> Vec<u8> {
+pub(super) fn echo(prepare: &str, work: &str) -> Vec<u8> {
     program(&format!(
         r#"(data (i32.const 100) ".kv/lognet/inner")
         (func (export "_start") (local $fd i32) (local $length i32) (local $other i32) {prepare}
@@ -23,7 +23,7 @@ fn echo(prepare: &str, work: &str) -> Vec<u8> {
 }
 
 /// Opens the path at this address for reading and writing. The root follows the listener.
-fn open(at: usize, length: usize, creates: bool) -> String {
+pub(super) fn open(at: usize, length: usize, creates: bool) -> String {
     format!(
         "(drop (call $path_open (i32.const 4) (i32.const 0) (i32.const {at}) (i32.const {length})
             (i32.const {}) (i64.const 66) (i64.const 0) (i32.const 0) (i32.const 12)))
@@ -110,7 +110,7 @@ impl Client {
 }
 
 /// Runs a container on node 1.
-fn start(world: &mut World, name: &str, binary: &[u8], mut specification: Value) {
+pub(super) fn start(world: &mut World, name: &str, binary: &[u8], mut specification: Value) {
     specification["placement"] = json!({ "strategy": "first_fit" });
     run(world, name, binary, specification);
     world.pass_ms(300);

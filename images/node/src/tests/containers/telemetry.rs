@@ -2,14 +2,14 @@
 
 use super::*;
 
-/// The kept spans of an operation.
+/// The kept spans of a container, each below a request of the mesh and its try.
 fn spans(world: &mut World, operation: &str) -> Vec<Value> {
     let found = get(world, &format!("/v1/traces?limit=100&operation={operation}"));
     let ids = found["traces"].as_array().unwrap().iter().map(|it| it["trace_id"].as_str().unwrap());
-    ids.map(|id| get(world, &format!("/v1/traces/{id}"))["spans"][0].take()).collect()
+    ids.map(|id| get(world, &format!("/v1/traces/{id}"))["spans"][2].take()).collect()
 }
 
-fn tunnel(world: &mut World, service: &str) -> net::host::ConnectionId {
+pub(super) fn tunnel(world: &mut World, service: &str) -> net::host::ConnectionId {
     let client = world.connect_many(mesh::MESH_PORT, 1)[0];
     let request = format!("CONNECT {service}:1 HTTP/1.1\r\nHost: {service}\r\n\r\n");
     assert_eq!(statuses(&world.send(client, &request)), ["200"]);

@@ -110,7 +110,7 @@ impl Containers {
         let mut history = self.scheduler.state().history().iter();
         let ending = history.find(|it| it.epoch == departure.next).map(|it| it.ending);
         let Some((times, measurement)) = departure.measure(now) else { return };
-        self.spans.migration(
+        self.tunnels.program_ends.spans.migration(
             &times,
             &measurement,
             departure.to,

@@ -7,12 +7,13 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::NodeId;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::SCHED_PORTS_MAX;
+use base::{Instant, NodeId};
 use bytes::Bytes;
 use sched::Epoch;
 use service::{Delivery, Effect};
+use telemetry::Label;
 use tunnel::{End, Flags, Segment};
 
 use crate::outbox::{Outbox, Topic};
@@ -62,7 +63,34 @@ impl SegmentBatcher {
         self.messages.is_empty()
     }
 
-    pub(super) fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
+    /// Sends what an end has to say. Its label goes first.
+    pub(super) fn drain(
+        &mut self,
+        (end, label): (&mut End, &mut OutgoingLabel),
+        (to, number): (NodeId, u64),
+        (epoch, listener): (Epoch, Option<u8>),
+        now: Instant,
+    ) {
+        loop {
+            let is_urgent = core::mem::take(&mut label.is_urgent) && end.fate().is_none();
+            let segment = end.poll_segment(now);
+            // Labels are not acknowledged. An end asks whenever it repeats what may have been lost.
+            label.is_due |= segment.is_some_and(|segment| segment.flags.has(Flags::ASK));
+            if (is_urgent || segment.is_some())
+                && core::mem::take(&mut label.is_due)
+                && let Some(note) = label.current.as_ref().map(Label::encode)
+            {
+                self.send(to, &Letter { number, epoch, listener, segment: Segment::note(&note) });
+            }
+            let Some(segment) = segment else { break };
+            self.send(to, &Letter { number, epoch, listener, segment });
+        }
+        if label.is_due && label.current.is_some() {
+            end.send_soon(now);
+        }
+    }
+
+    fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
         let last = self.messages.iter().rposition(|(node, _)| *node == to);
         let index =
             last.filter(|at| self.messages[*at].1.len() < MESSAGE_BYTES).unwrap_or_else(|| {
@@ -76,7 +104,7 @@ impl SegmentBatcher {
 
     /// Answers a letter for a tunnel that does not exist.
     pub(super) fn refuse(&mut self, to: NodeId, letter: &Letter<'_>) {
-        if !letter.segment.flags.has(Flags::RESET) {
+        if !letter.segment.flags.has(Flags::RESET) && !letter.segment.is_note() {
             let listener = letter.listener.is_none().then_some(0);
             self.send(to, &Letter { listener, segment: Segment::RESET, ..*letter });
         }
@@ -91,6 +119,29 @@ impl SegmentBatcher {
                 outbox.effects.push_back(Effect::Send(to, Delivery::Ordered, content));
             }
         }
+    }
+}
+
+/// The label that an end passes to the other one.
+#[derive(Default)]
+pub(super) struct OutgoingLabel {
+    current: Option<Label>,
+    /// Whether it goes with the next segment, and whether it does not wait for one.
+    is_due: bool,
+    is_urgent: bool,
+}
+
+impl OutgoingLabel {
+    pub(super) fn set(&mut self, label: &Label) {
+        if self.current.as_ref() != Some(label) {
+            self.is_urgent |= label.is_urgent(self.current.as_ref());
+            (self.current, self.is_due) = (Some(label.clone()), true);
+        }
+    }
+
+    /// If the other end has dropped data, it may have dropped the label too.
+    pub(super) fn handle_segment(&mut self, segment: &Segment<'_>) {
+        self.is_due |= segment.flags.has(Flags::REWIND);
     }
 }
 

@@ -2,10 +2,14 @@
 
 use alloc::format;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 use sched::{Epoch, Name};
 use service::{Stream, StreamId, Streams};
+use telemetry::{Probe, ProgramCall};
+use trace::SpanContext;
 
+use super::shares::{Permit, Shares};
 use crate::addresses;
 use crate::runs::{RunningReplica, RunningReplicas};
 
@@ -17,20 +21,62 @@ struct Call {
     /// `None` once the program has given up.
     stream: Option<wasi::StreamId>,
     service: Name,
+    parent: Option<SpanContext>,
+    /// Its port as a client of the proxy, by which the mesh finds the parent.
+    port: u16,
+    from: Option<SocketAddr>,
+    permit: Option<Permit>,
     connection: Option<StreamId>,
     is_closed: bool,
     is_ready: bool,
 }
 
 /// The connections that are being opened. The limits of the programs bound their number.
-#[derive(Default)]
-pub(crate) struct Calls(Vec<Call>);
+pub(crate) struct Calls {
+    calls: Vec<Call>,
+    last_port: u16,
+    pub(super) shares: Shares,
+    probe: Probe,
+}
+
+/// A connection that the proxy has accepted.
+pub(super) struct Established {
+    pub(super) connection: StreamId,
+    /// The proxy's connection to the instance, if that is a container.
+    pub(super) onward: Option<StreamId>,
+    _permit: Option<Permit>,
+}
 
 impl Calls {
+    pub(super) fn new(probe: Probe) -> Calls {
+        Calls { calls: Vec::new(), last_port: 0, shares: Shares::default(), probe }
+    }
+
     /// A program wants a stream to a service.
-    pub(crate) fn open(&mut self, epoch: Epoch, stream: wasi::StreamId, service: Name) {
-        let (stream, connection) = (Some(stream), None);
-        self.0.push(Call { epoch, stream, service, connection, is_closed: false, is_ready: true });
+    pub(crate) fn open(
+        &mut self,
+        epoch: Epoch,
+        stream: wasi::StreamId,
+        service: Name,
+        parent: Option<SpanContext>,
+    ) {
+        self.last_port = self.last_port.wrapping_add(1);
+        while self.calls.iter().any(|call| (call.epoch, call.port) == (epoch, self.last_port)) {
+            self.last_port = self.last_port.wrapping_add(1);
+        }
+        let (stream, port) = (Some(stream), self.last_port);
+        self.calls.push(Call {
+            epoch,
+            stream,
+            service,
+            parent,
+            port,
+            from: None,
+            permit: None,
+            connection: None,
+            is_closed: false,
+            is_ready: true,
+        });
     }
 
     /// A stream of a program is gone, or with `None` all of them.
@@ -38,19 +84,22 @@ impl Calls {
         let is_meant = |call: &&mut Call| {
             call.epoch == epoch && stream.is_none_or(|it| call.stream == Some(it))
         };
-        self.0.iter_mut().filter(is_meant).for_each(|it| (it.stream, it.is_ready) = (None, true));
+        self.calls
+            .iter_mut()
+            .filter(is_meant)
+            .for_each(|it| (it.stream, it.is_ready) = (None, true));
     }
 
     pub(super) fn has_work(&self) -> bool {
-        self.0.iter().any(|call| call.is_ready)
+        self.calls.iter().any(|call| call.is_ready)
     }
 
     pub(super) fn handle_ready(&mut self, id: StreamId) {
-        self.0.iter_mut().for_each(|call| call.is_ready |= call.connection == Some(id));
+        self.calls.iter_mut().for_each(|call| call.is_ready |= call.connection == Some(id));
     }
 
     pub(super) fn handle_closed(&mut self, id: StreamId) {
-        let calls = self.0.iter_mut().filter(|call| call.connection == Some(id));
+        let calls = self.calls.iter_mut().filter(|call| call.connection == Some(id));
         calls.for_each(|call| (call.is_closed, call.is_ready) = (true, true));
     }
 
@@ -59,20 +108,29 @@ impl Calls {
         &mut self,
         streams: &mut dyn Streams,
         runs: &'a mut RunningReplicas,
-    ) -> Option<(StreamId, &'a RunningReplica, wasi::StreamId)> {
-        while let Some(index) = self.0.iter().position(|call| call.is_ready) {
-            let call = &mut self.0[index];
+    ) -> Option<(Established, &'a RunningReplica, wasi::StreamId)> {
+        while let Some(index) = self.calls.iter().position(|call| call.is_ready) {
+            let call = &mut self.calls[index];
             call.is_ready = false;
             let run = runs.touch_epoch(call.epoch).filter(|_| call.stream.is_some());
-            let Some(is_accepted) = run.map_or(Some(false), |run| call.advance(run, streams))
-            else {
+            let Some(is_accepted) = run.map_or(Some(false), |run| {
+                call.advance(run, streams, &mut self.shares, &self.probe)
+            }) else {
                 continue;
             };
-            let Call { epoch, stream, connection, .. } = self.0.remove(index);
+            let Call { epoch, stream, connection, from, permit, .. } = self.calls.remove(index);
+            let known = &mut self.probe.get().calls;
+            let index = known.iter().position(|call| Some(call.from) == from);
+            let onward =
+                index.and_then(|index| known.swap_remove(index).onward).map(StreamId::from_number);
             if let (true, Some(id), Some(stream)) = (is_accepted, connection, stream) {
                 let run = runs.touch_epoch(epoch)?;
                 run.process.streams_mut().handle_connected(stream);
-                return Some((id, run, stream));
+                return Some((
+                    Established { connection: id, onward, _permit: permit },
+                    run,
+                    stream,
+                ));
             }
             connection.into_iter().for_each(|id| streams.get(id).abort());
             if let Some((run, stream)) = runs.touch_epoch(epoch).zip(stream) {
@@ -85,13 +143,26 @@ impl Calls {
 
 impl Call {
     /// Returns whether the proxy has accepted it, once that is known.
-    fn advance(&mut self, run: &RunningReplica, streams: &mut dyn Streams) -> Option<bool> {
+    fn advance(
+        &mut self,
+        run: &RunningReplica,
+        streams: &mut dyn Streams,
+        shares: &mut Shares,
+        probe: &Probe,
+    ) -> Option<bool> {
         if let Some(id) = self.connection {
             return if self.is_closed { Some(false) } else { read_answer(streams.get(id)) };
         }
-        let (from, service) = (addresses::of(run.assignment.origin, 0), &self.service);
-        self.connection = streams.connect_locally(from.into(), mesh::MESH_PORT);
+        let (ip, service) = (*addresses::of(run.assignment.origin, 0).ip(), &self.service);
+        let (from, room) = (SocketAddr::from((ip, self.port)), streams.room());
+        // It takes two of the node's connections: to the proxy, and from there to the instance.
+        let free = room.outgoing / 2;
+        self.permit = shares.take(&run.assignment.replica.container, free);
+        self.connection =
+            self.permit.as_ref().and_then(|_| streams.connect_locally(from, mesh::MESH_PORT));
         let Some(id) = self.connection else { return Some(false) };
+        self.from = Some(from);
+        probe.get().calls.push(ProgramCall { from, parent: self.parent, onward: None });
         // It fits the smallest buffer, and so does the head of an answer that accepts it.
         streams
             .get(id)

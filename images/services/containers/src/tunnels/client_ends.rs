@@ -1,6 +1,7 @@
 //! The ends of tunnels that never move. Each joins a connection of this node's proxy to a replica's owner.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::SCHED_MIGRATIONS_MAX;
@@ -8,10 +9,12 @@ use base::{Instant, LiteMap, LogIndex, NodeId};
 use sched::Epoch;
 use sched::state::State;
 use service::{StreamId, Streams};
+use telemetry::Label;
 use tunnel::{End, Fate};
 
 use super::SCAN_GAP;
-use super::batcher::{Buffered, Letter, SegmentBatcher};
+use super::batcher::{Buffered, Letter, OutgoingLabel, SegmentBatcher};
+use super::calls::Established;
 
 /// The owner of a replica, and its epoch there.
 pub(super) type Route = (NodeId, Epoch);
@@ -24,6 +27,9 @@ struct ClientEnd {
     /// The last state in which the replica had an owner.
     seen: LogIndex,
     end: End,
+    label: OutgoingLabel,
+    /// Set if the program has opened it.
+    call: Option<Established>,
     opened: Instant,
     counted_bytes: usize,
     is_ready: bool,
@@ -31,7 +37,7 @@ struct ClientEnd {
 
 pub(super) struct ClientEnds {
     /// By the numbers of their connections.
-    client_ends: LiteMap<u64, Box<ClientEnd>>,
+    client_ends: BTreeMap<u64, Box<ClientEnd>>,
     /// The number of a tunnel is this plus that of its connection.
     first_number: u64,
     /// Owners that have announced themselves before the log here has named them.
@@ -81,13 +87,14 @@ impl ClientEnds {
     /// Adds the client end of a connection that a program has opened, and returns the number of its tunnel.
     pub(super) fn add(
         &mut self,
-        id: StreamId,
+        call: Established,
         origin: Epoch,
         route: Route,
         state: &State,
         now: Instant,
     ) -> u64 {
-        self.insert(id, (origin, 0), route, state, End::new(now), now);
+        let id = call.connection;
+        self.insert(id, (origin, 0), route, state, End::new(now), now).call = Some(call);
         self.first_number.wrapping_add(id.to_number())
     }
 
@@ -99,7 +106,7 @@ impl ClientEnds {
         state: &State,
         end: End,
         opened: Instant,
-    ) {
+    ) -> &mut ClientEnd {
         let ((origin, listener), seen) = (to, state.index());
         let client_end = ClientEnd {
             origin,
@@ -108,11 +115,13 @@ impl ClientEnds {
             seen,
             end,
             opened,
+            label: OutgoingLabel::default(),
+            call: None,
             counted_bytes: 0,
             is_ready: true,
         };
-        self.client_ends.insert(id.to_number(), Box::new(client_end));
         self.ready.push(id.to_number());
+        self.client_ends.entry(id.to_number()).or_insert(Box::new(client_end))
     }
 
     pub(super) fn handle_ready(&mut self, id: StreamId) {
@@ -213,7 +222,13 @@ impl ClientEnds {
         let Some(client_end) = self.touch(key) else { return false };
         // Only the owner in the log uses a new epoch. A former owner may not know yet that it is one.
         client_end.reroute((from, letter.epoch), now);
-        if client_end.route == (from, letter.epoch) {
+        if client_end.route != (from, letter.epoch) {
+            return true;
+        }
+        if letter.segment.is_note() {
+            client_end.pass_label_on(letter.segment.data, streams);
+        } else {
+            client_end.label.handle_segment(&letter.segment);
             let mut stream = streams.get(StreamId::from_number(key));
             client_end.end.handle_segment(&letter.segment, &mut |bytes| stream.send(bytes), now);
             if !client_end.end.is_opening() {
@@ -244,12 +259,13 @@ impl ClientEnds {
             }
             end.set_room(stream.room());
             let (number, (owner, epoch)) = (self.first_number.wrapping_add(key), client_end.route);
-            while let Some(segment) = end.poll_segment(now) {
-                batcher.send(
-                    owner,
-                    &Letter { number, epoch, listener: Some(client_end.listener), segment },
-                );
-            }
+            stream.label().into_iter().for_each(|label| client_end.label.set(label));
+            batcher.drain(
+                (end, &mut client_end.label),
+                (owner, number),
+                (epoch, Some(client_end.listener)),
+                now,
+            );
             let (fate, at) = (end.fate(), end.poll_timeout());
             let bytes = if fate.is_some() { 0 } else { end.buffered_bytes() };
             self.buffered.update(&mut client_end.counted_bytes, bytes);
@@ -266,6 +282,14 @@ impl ClientEnds {
 }
 
 impl ClientEnd {
+    /// A program uses its stream for another request. The proxy only relays bytes, so the label goes past it.
+    fn pass_label_on(&self, note: &[u8], streams: &mut dyn Streams) {
+        let onward = self.call.as_ref().and_then(|call| call.onward);
+        if let (Some(onward), Ok(label)) = (onward, Label::decode(note)) {
+            streams.get(onward).replace_label(label);
+        }
+    }
+
     /// Returns whether the route is a later one than its own.
     fn reroute(&mut self, route: Route, now: Instant) -> bool {
         let is_later = route.1 > self.route.1;

@@ -7,14 +7,17 @@ mod batcher;
 mod calls;
 mod client_ends;
 mod program_ends;
+mod shares;
 
 use alloc::collections::VecDeque;
+use alloc::format;
 
 use base::codec::{DecodeError, Reader};
 use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use sched::{Epoch, Scheduler};
-use service::{StreamId, Streams};
+use service::{Effect, StreamId, Streams};
+use telemetry::Probe;
 
 use super::outbox::Outbox;
 use super::runs::RunningReplicas;
@@ -43,11 +46,11 @@ pub(super) struct Tunnels {
 
 impl Tunnels {
     /// `seed` must differ for each start of the node, so that the numbers of its tunnels do.
-    pub(super) fn new(id: NodeId, spans: Spans, seed: u64) -> Tunnels {
+    pub(super) fn new(id: NodeId, probe: &Probe, seed: u64) -> Tunnels {
         Tunnels {
             client_ends: ClientEnds::new(seed),
-            program_ends: ProgramEnds::new(spans),
-            calls: Calls::default(),
+            program_ends: ProgramEnds::new(Spans::new(probe.clone())),
+            calls: Calls::new(probe.clone()),
             batcher: SegmentBatcher::new(id),
             inbox: VecDeque::new(),
             malformed: 0,
@@ -139,10 +142,10 @@ impl Tunnels {
         outbox: &mut Outbox,
         now: Instant,
     ) {
-        while let Some((id, run, stream)) = self.calls.poll_answered(streams, runs) {
+        while let Some((call, run, stream)) = self.calls.poll_answered(streams, runs) {
             let route = (self.batcher.id, run.assignment.epoch);
             let number =
-                self.client_ends.add(id, run.assignment.origin, route, scheduler.state(), now);
+                self.client_ends.add(call, run.assignment.origin, route, scheduler.state(), now);
             self.program_ends.add((self.batcher.id, number), run.assignment.epoch, stream, now);
         }
         while let Some((from, message)) = self.inbox.pop_front() {
@@ -152,6 +155,23 @@ impl Tunnels {
         self.client_ends.work(streams, &mut self.batcher, now);
         self.program_ends.work(runs, &mut self.batcher, now);
         self.batcher.flush(&mut self.inbox, outbox);
+        for (shares, resource, advice) in [
+            (
+                &mut self.program_ends.shares,
+                "container_clients",
+                "clients: run replicas on more nodes",
+            ),
+            (
+                &mut self.calls.shares,
+                "container_calls",
+                "connections to services: close unused ones",
+            ),
+        ] {
+            if let Some(name) = shares.refused.take() {
+                let text = format!("container {name} has its full share of {advice}");
+                outbox.effects.push_back(Effect::Exhausted(resource, text.into()));
+            }
+        }
     }
 
     fn deliver(

@@ -1,6 +1,8 @@
 //! The ends of tunnels at the owner of a replica. Each is joined to a stream of the program, and moves with
 //! it.
 
+mod tracing;
+
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,13 +11,14 @@ use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{CONTAINER_STREAM_BUFFER_BYTES, SCHED_PORTS_MAX, TUNNELS_MAX};
 use base::{Duration, Instant, NodeId};
 use sched::Epoch;
-use tunnel::{End, Fate, Flags};
+use tunnel::{End, Fate, Flags, Segment};
 use wasi::Refusal;
 
 use super::SCAN_GAP;
-use super::batcher::{Buffered, Letter, SegmentBatcher};
+use super::batcher::{Buffered, Letter, OutgoingLabel, SegmentBatcher};
+use super::shares::{Permit, Shares};
 use crate::runs::{RunningReplica, RunningReplicas};
-use crate::spans::{CloseReason, Opening, Spans};
+use crate::spans::{CloseReason, RequestSpan, Spans};
 
 /// A connection without data reaches the program after this time. The mesh's checks are gone by then.
 const SILENT_FOR: Duration = Duration::from_millis(100);
@@ -39,14 +42,18 @@ struct ProgramEnd {
     stage: Stage,
     end: End,
     since: Instant,
-    /// Set once it was offered to the program, unless that has opened it.
-    span: Option<Opening>,
+    /// For a client: the request in progress, and the parent of the latest one.
+    request: Option<Box<RequestSpan>>,
+    parent: Option<trace::SpanId>,
+    /// For a stream that the program has opened.
+    label: OutgoingLabel,
+    permit: Option<Permit>,
     counted_bytes: usize,
     is_ready: bool,
 }
 
-/// The program ends of a program that is migrating to this node, each with whether it has had a span.
-pub(crate) struct MovedEnds(Vec<(Key, ProgramEnd, bool)>);
+/// The program ends of a program that is migrating to this node.
+pub(crate) struct MovedEnds(Vec<(Key, ProgramEnd)>);
 
 pub(crate) struct ProgramEnds {
     program_ends: BTreeMap<Key, Box<ProgramEnd>>,
@@ -56,7 +63,8 @@ pub(crate) struct ProgramEnds {
     ready: Vec<Key>,
     buffered: Buffered,
     due: Option<Instant>,
-    spans: Spans,
+    pub(super) shares: Shares,
+    pub(crate) spans: Spans,
 }
 
 /// What the rest of the service tells about programs.
@@ -82,6 +90,7 @@ impl ProgramEnds {
 
     /// A stream of a program is gone, after all of its output was taken.
     pub(crate) fn handle_closed(&mut self, epoch: Epoch, stream: wasi::StreamId, is_reset: bool) {
+        self.spans.close_stream((epoch, stream), is_reset);
         if let Some(&key) = self.by_stream.get(&(epoch, stream)) {
             self.detach(key, if is_reset { CloseReason::Aborted } else { CloseReason::Closed });
         }
@@ -100,6 +109,8 @@ impl ProgramEnds {
 
     /// Ends the connections of a program that is gone. Those that it has closed keep their output.
     pub(crate) fn end_all(&mut self, epoch: Epoch) {
+        // Each of them would search the queue.
+        self.queue.retain(|(of, ..)| *of != epoch);
         for key in self.keys_of(epoch) {
             let is_closed = self.program_ends[&key].end.has_output_ended();
             if self.program_ends[&key].stage != Stage::Lingering {
@@ -136,7 +147,8 @@ impl ProgramEnds {
                 Stage::Joined(stream) => writer.u8(2).u64(stream.0),
                 Stage::Lingering => writer.u8(3).u64(0),
             };
-            program_end.end.save(writer.bool(program_end.span.is_some()));
+            // Release 0.2.0 makes a span of the connection if this is set.
+            program_end.end.save(writer.bool(program_end.request.is_some()));
         }
     }
 
@@ -147,11 +159,10 @@ impl ProgramEnds {
         MovedEnds(program_ends): MovedEnds,
         now: Instant,
     ) {
-        for (key, mut program_end, has_span) in program_ends {
+        for (key, mut program_end) in program_ends {
             self.remove(key);
             program_end.epoch = run.assignment.epoch;
-            program_end.span =
-                has_span.then(|| self.spans.open(&run.assignment, program_end.since)).flatten();
+            program_end.permit = self.shares.take(&run.assignment.replica.container, usize::MAX);
             program_end.end.resynchronize(now);
             self.insert(key, program_end);
         }
@@ -165,8 +176,8 @@ impl ProgramEnds {
 /// The side of the tunnels.
 impl ProgramEnds {
     pub(super) fn new(spans: Spans) -> ProgramEnds {
-        let (program_ends, by_stream, queue, ready, buffered, due) = Default::default();
-        ProgramEnds { program_ends, by_stream, queue, ready, buffered, due, spans }
+        let (program_ends, by_stream, queue, ready, buffered, due, shares) = Default::default();
+        ProgramEnds { program_ends, by_stream, queue, ready, buffered, due, shares, spans }
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -231,33 +242,61 @@ impl ProgramEnds {
         let key = (from, letter.number);
         if let Some(listener) = letter.listener.filter(|_| letter.segment.flags.has(Flags::OPEN))
             && !self.program_ends.contains_key(&key)
-            && self.program_ends.len() < TUNNELS_MAX
             && runs.is_awake(letter.epoch)
+            && let Some(run) = runs.touch_epoch(letter.epoch)
+            && let free = TUNNELS_MAX.saturating_sub(self.program_ends.len())
+            && let permit @ Some(_) = self.shares.take(&run.assignment.replica.container, free)
         {
-            self.insert(
-                key,
-                ProgramEnd::new(letter.epoch, Stage::Silent(listener), End::new(now), now),
-            );
+            let program_end =
+                ProgramEnd::new(letter.epoch, Stage::Silent(listener), End::new(now), now);
+            self.insert(key, ProgramEnd { permit, ..program_end });
         }
         let Some(epoch) = self.touch(key).map(|program_end| program_end.epoch) else {
             return false;
         };
-        let mut run = runs.touch_epoch(epoch);
+        let run = runs.touch_epoch(epoch);
         if run.as_ref().is_some_and(|run| run.is_frozen) {
             return true;
         }
-        if let Some(run) = run.as_deref_mut().filter(|_| !letter.segment.data.is_empty()) {
+        if letter.segment.is_note() {
+            run.into_iter().for_each(|run| self.handle_label(key, letter.segment.data, run, now));
+        } else {
+            self.handle_segment(key, &letter.segment, run, now);
+        }
+        true
+    }
+
+    fn handle_segment(
+        &mut self,
+        key: Key,
+        segment: &Segment<'_>,
+        mut run: Option<&mut RunningReplica>,
+        now: Instant,
+    ) {
+        if let Some(run) = run.as_deref_mut().filter(|_| !segment.data.is_empty()) {
             self.offer(key, run);
         }
-        let Some(program_end) = self.program_ends.get_mut(&key) else { return true };
-        let stage = program_end.stage;
+        let Some(program_end) = self.program_ends.get_mut(&key) else { return };
+        let (stage, epoch, mut is_unwanted) = (program_end.stage, program_end.epoch, false);
         let mut take = |bytes: &[u8]| match (stage, &mut run) {
-            (Stage::Joined(stream), Some(run)) => run.process.streams_mut().send(stream, bytes),
-            (Stage::Lingering, _) => bytes.len(),
+            (Stage::Joined(stream), Some(run)) => {
+                if run.process.streams().is_outbound(stream) {
+                    self.spans.note_input((epoch, stream), now);
+                }
+                run.process.streams_mut().send(stream, bytes)
+            }
+            (Stage::Lingering, _) => {
+                is_unwanted = true;
+                bytes.len()
+            }
             _ => 0,
         };
-        program_end.end.handle_segment(&letter.segment, &mut take, now);
-        true
+        program_end.end.handle_segment(segment, &mut take, now);
+        program_end.label.handle_segment(segment);
+        // As in TCP, a peer that goes on sending learns that nobody reads it.
+        if is_unwanted {
+            program_end.end.abort_after_output();
+        }
     }
 
     pub(super) fn work(
@@ -285,9 +324,6 @@ impl ProgramEnds {
         let Some(program_end) = self.program_ends.get_mut(&key) else { return };
         let (Stage::Silent(listener) | Stage::Queued(listener)) = program_end.stage else { return };
         let (epoch, was_queued) = (program_end.epoch, program_end.stage == Stage::Queued(listener));
-        if !was_queued {
-            program_end.span = self.spans.open(&run.assignment, program_end.since);
-        }
         match run.process.streams_mut().connect(listener.into()) {
             Ok(stream) => {
                 program_end.stage = Stage::Joined(stream);
@@ -319,13 +355,15 @@ impl ProgramEnds {
         }
         let Some(program_end) = self.program_ends.get_mut(&key) else { return };
         let (end, streams) = (&mut program_end.end, run.process.streams_mut());
+        let (_, sent) = end.traffic();
         let room = match program_end.stage {
             Stage::Joined(stream) => {
                 streams.receive(stream, &mut |bytes| self.buffered.write(end, bytes));
                 if streams.is_finished(stream) {
                     end.close();
                 }
-                if end.has_input_ended() {
+                // A client that never closes its side must not keep one of the program's few streams.
+                if end.has_input_ended() || end.has_output_ended() && streams.is_abandoned(stream) {
                     streams.close(stream);
                 }
                 if streams.credit(stream) < CONTAINER_STREAM_BUFFER_BYTES / 2 {
@@ -337,6 +375,14 @@ impl ProgramEnds {
             Stage::Silent(_) | Stage::Lingering => CONTAINER_STREAM_BUFFER_BYTES,
         };
         end.set_room(room);
+        if end.traffic().1 > sent {
+            program_end.request.iter_mut().for_each(|request| request.answered = Some(now));
+            if let Stage::Joined(stream) = program_end.stage
+                && streams.is_outbound(stream)
+            {
+                self.trace_output(key, (run.assignment.epoch, stream), streams.cause(stream), now);
+            }
+        }
     }
 
     /// Sends what a program end has to say, and removes it if that was its last word.
@@ -352,12 +398,12 @@ impl ProgramEnds {
             program_end.end.set_room(CONTAINER_STREAM_BUFFER_BYTES);
         }
         program_end.end.handle_timeout(now);
-        while let Some(segment) = program_end.end.poll_segment(now) {
-            batcher.send(
-                key.0,
-                &Letter { number: key.1, epoch: program_end.epoch, listener: None, segment },
-            );
-        }
+        batcher.drain(
+            (&mut program_end.end, &mut program_end.label),
+            key,
+            (program_end.epoch, None),
+            now,
+        );
         self.buffered.update(&mut program_end.counted_bytes, program_end.end.buffered_bytes());
         let Some(fate) = program_end.end.fate() else {
             return self.due = Instant::earliest([self.due, Some(program_end.poll_timeout())]);
@@ -381,16 +427,14 @@ impl ProgramEnds {
         } else {
             program_end.end.abort_after_output()
         }
-        let (span, traffic, epoch) =
-            (program_end.span.take(), program_end.end.traffic(), program_end.epoch);
-        if let Some(opening) = span {
-            self.spans.end(opening, traffic, reason);
-        }
+        let epoch = program_end.epoch;
+        self.end_request(key, reason);
         // Another connection may take its place.
         self.handle_slice(epoch);
     }
 
     fn remove(&mut self, key: Key) {
+        self.end_request(key, CloseReason::Moved);
         self.unlist(key);
         if let Some(mut program_end) = self.program_ends.remove(&key) {
             self.buffered.update(&mut program_end.counted_bytes, 0);
@@ -409,7 +453,19 @@ impl ProgramEnds {
 
 impl ProgramEnd {
     fn new(epoch: Epoch, stage: Stage, end: End, since: Instant) -> ProgramEnd {
-        ProgramEnd { epoch, stage, end, since, span: None, counted_bytes: 0, is_ready: false }
+        let (request, parent, label, permit, counted_bytes, is_ready) = Default::default();
+        ProgramEnd {
+            epoch,
+            stage,
+            end,
+            since,
+            request,
+            parent,
+            label,
+            permit,
+            counted_bytes,
+            is_ready,
+        }
     }
 
     fn poll_timeout(&self) -> Instant {
@@ -423,7 +479,7 @@ impl ProgramEnd {
 impl MovedEnds {
     /// The inverse of [`ProgramEnds::save`].
     pub(crate) fn read(reader: &mut Reader<'_>, now: Instant) -> Result<MovedEnds, DecodeError> {
-        let mut program_ends: Vec<(Key, ProgramEnd, bool)> = Vec::new();
+        let mut program_ends = Vec::new();
         for _ in 0..reader.u32()? {
             let (key, age_nanos) = ((reader.node_id()?, reader.u64()?), reader.u64()?);
             let stage = match (reader.u8()?, reader.u64()?) {
@@ -434,8 +490,8 @@ impl MovedEnds {
                 _ => return Err(DecodeError),
             };
             let since = Instant::from_nanos(now.as_nanos().saturating_sub(age_nanos));
-            let (has_span, end) = (reader.bool()?, End::load(reader, now)?);
-            program_ends.push((key, ProgramEnd::new(Epoch(0), stage, end, since), has_span));
+            let (_has_span, end) = (reader.bool()?, End::load(reader, now)?);
+            program_ends.push((key, ProgramEnd::new(Epoch(0), stage, end, since)));
         }
         Ok(MovedEnds(program_ends))
     }
