@@ -1286,11 +1286,19 @@ components:
         failed: {type: integer}
     MeshHealth:
       type: object
-      required: [not_listed, instances, in_panic]
+      required: [not_listed, instances, in_panic, exhausted]
       properties:
         not_listed: {type: integer}
         instances: {type: array, items: {$ref: "#/components/schemas/InstanceHealth"}}
         in_panic: {type: array, items: {$ref: "#/components/schemas/ServiceName"}}
+        exhausted: {type: array, items: {$ref: "#/components/schemas/Shortage"}}
+    Shortage:
+      type: object
+      required: [service, resource, seconds_ago]
+      properties:
+        service: {type: string, nullable: true}
+        resource: {type: string}
+        seconds_ago: {type: integer}
     ServiceName:
       type: object
       required: [service]

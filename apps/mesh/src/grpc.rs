@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::Duration;
 use proxy::{Fields, RequestHead};
 
-const CONTENT_TYPE: &[u8] = b"application/grpc";
+pub(crate) const CONTENT_TYPE: &[u8] = b"application/grpc";
 const TIMEOUT: &str = "grpc-timeout";
 
 /// The units of a timeout in nanoseconds, from the finest.
@@ -30,12 +30,6 @@ pub(crate) const SERVING: u64 = 1;
 pub(crate) fn is_call(head: &RequestHead) -> bool {
     head.method == "POST"
         && head.fields.get("content-type").is_some_and(|value| value.starts_with(CONTENT_TYPE))
-}
-
-/// Adds the fields that make a `POST` a call.
-pub(crate) fn make_call(fields: &mut Fields) {
-    fields.add("content-type", CONTENT_TYPE);
-    fields.add("te", b"trailers");
 }
 
 /// The time that the client allows. A malformed value is left for the instance to refuse.

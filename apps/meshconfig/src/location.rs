@@ -39,6 +39,7 @@ impl Location {
         let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
         let is_label = |label: &str| {
             (1..=MESH_NAME_MAX_BYTES).contains(&label.len())
+                && label.trim_matches('-') == label
                 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         };
         match name.rsplit('.').next().unwrap_or_default() {

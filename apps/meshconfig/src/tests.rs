@@ -275,3 +275,46 @@ fn damaged_json_is_refused_or_survives_the_compact_form() {
         }
     }
 }
+
+#[test]
+fn limits_and_checks_of_a_service_are_validated() {
+    let day = 86_400_000;
+    for (field, max) in [
+        ("timeout_ms", day),
+        ("idle_timeout_ms", day),
+        ("try_timeout_ms", 60_000),
+        ("streams_max", 1_000_000),
+        ("head_max_bytes", 128 << 10),
+    ] {
+        assert_limit(
+            max,
+            &format!("services.a.{field}:"),
+            |value| json!({"services": {"a": {field: value}}}),
+        );
+    }
+    for (json, error) in [
+        (r#"{"head_max_bytes":1023}"#, "head_max_bytes: must be between 1024"),
+        (r#"{"connect_timeout_ms":9}"#, "connect_timeout_ms: must be between 10 and 60000, or 0"),
+        (r#"{"check":{"grpc":true}}"#, "check.grpc: needs the protocol"),
+        (r#"{"check":{"grpc_service":"a"}}"#, "check.grpc_service: needs grpc"),
+        (r#"{"protocol":"grpc","check":{"grpc":true,"path":"/"}}"#, "check.path: must not"),
+    ] {
+        assert_error(TrafficPolicy::parse(json.as_bytes()), error);
+    }
+}
+
+#[test]
+fn a_misspelt_address_is_not_taken_for_a_dns_name() {
+    let parse = |text: &str| text.parse::<crate::Location>().map(|it| it.to_string());
+    assert_eq!(parse("My_DB.Example.com.:5432").unwrap(), "my_db.example.com:5432");
+    for text in
+        "db db: db:0 db:+1 db:65536 :1 10.0.0:1 10.0.0.256:1 HOST:1 a..b:1 -a:1 http://a:1 a.mesh:1"
+            .split(' ')
+    {
+        assert!(parse(text).is_err(), "{text}");
+    }
+    assert_limit(253, "instances.a.b.address:", |bytes| {
+        let address = "a.".repeat(120) + &"b".repeat(bytes - 240) + ":1";
+        json!({"instances": {"a": {"b": {"address": address}}}})
+    });
+}

@@ -46,6 +46,8 @@ pub struct EndpointStatus<'a> {
     pub breaker: BreakerState,
     /// If that is open, the rest of the back-off. The trial also waits until it is not unhealthy.
     pub trial_in: Option<Duration>,
+    /// Its priority.
+    pub priority: u8,
     /// Its weight after slow start, rounded up.
     pub effective_weight: u16,
     /// Its attempts in progress.
@@ -159,6 +161,7 @@ impl Balancer {
                 },
                 breaker: endpoint.breaker.state(),
                 trial_in: endpoint.breaker.trial_in(&self.fleet.settings.breaker, now),
+                priority: endpoint.priority,
                 effective_weight: weight.div_ceil(RAMP_STEPS) as u16,
                 in_progress: endpoint.in_progress,
                 totals: endpoint.totals,

@@ -68,6 +68,11 @@ impl Registry {
         self.usage.get(Resource::Instances)
     }
 
+    /// Whether any of them has a DNS name.
+    pub fn has_dns_names(&self) -> bool {
+        self.usage.get(Resource::NamedInstances) > 0
+    }
+
     /// The route tables, in the order of their names.
     pub fn routes(&self) -> impl Iterator<Item = (&Name, &Route)> {
         self.entries.iter().filter_map(|(name, entry)| Some((name, entry.route.as_ref()?)))
@@ -120,6 +125,11 @@ impl Registry {
     /// is remembered once, so call this until it returns `None` after commands and after a restore.
     pub fn poll_changed(&mut self) -> Option<Name> {
         self.changed.pop_last()
+    }
+
+    /// Lets [`Registry::poll_changed`] return a name again.
+    pub(crate) fn mark_changed(&mut self, name: &Name) {
+        self.changed.insert(name.clone());
     }
 
     /// Executes an encoded [`Command`]. The bytes can be anything.

@@ -22,6 +22,7 @@ pub(super) enum Resource {
     RouteMemory = 4,
     SavedBytes = 5,
     Regions = 6,
+    NamedInstances = 7,
 }
 
 /// Every node looks up each of these names, up to once a second.

@@ -73,6 +73,8 @@ pub(super) struct Delivery {
 pub struct Attempt {
     /// A health check has none.
     lease: Option<Lease>,
+    /// The address that was chosen, if the instance has a DNS name.
+    resolved: Option<Address>,
     /// Whether it has become a plain byte stream, whose end says nothing about the instance.
     is_tunnel: bool,
     /// The node of another region to which it goes, until that responds.
@@ -360,7 +362,7 @@ impl Director for ServiceMesh {
                 let target = Target { address: poll.address.socket().into(), wire: Wire::Http1 };
                 Ok((Attempt::default(), target))
             }
-            Purpose::Probe(probe) if is_first => Ok((Attempt::default(), probe.target)),
+            Purpose::Probe(probe) if is_first => Ok((Attempt::default(), probe.target())),
             _ => Err(Failure::NoInstance),
         }
     }
@@ -381,7 +383,11 @@ impl Director for ServiceMesh {
                 routed.change_response(head);
                 return has_failed || routed.retries_status(head.status);
             }
-            Purpose::Probe(probe) => probe.report(&mut self.detector, probe.judge(head), now),
+            Purpose::Probe(probe) => {
+                if let Some(result) = probe.judge(head) {
+                    self.report(probe, result, now);
+                }
+            }
             Purpose::Poll(poll) => poll.handle_response(head),
             Purpose::Answered(..)
             | Purpose::Mirrored(..)
@@ -391,10 +397,16 @@ impl Director for ServiceMesh {
         false
     }
 
+    fn handle_body(&mut self, request: &mut Request, data: &[u8]) {
+        if let Purpose::Probe(probe) = &mut request.0 {
+            probe.handle_body(data);
+        }
+    }
+
     fn handle_established(&mut self, request: &mut Request, attempt: &mut Attempt, now: Instant) {
         self.note_response(request, attempt, attempts::SWITCHING_PROTOCOLS, now);
         if let Purpose::Probe(probe) = &mut request.0 {
-            probe.report(&mut self.detector, ProbeResult::Passed, now);
+            self.report(probe, ProbeResult::Passed, now);
         }
     }
 
@@ -405,6 +417,12 @@ impl Director for ServiceMesh {
         outcome: AttemptOutcome,
         now: Instant,
     ) {
+        if let (Purpose::Probe(probe), AttemptOutcome::Completed { grpc_status }) =
+            (&mut request.0, outcome)
+            && let Some(result) = probe.judge_call(grpc_status)
+        {
+            self.report(probe, result, now);
+        }
         self.note_end(request, attempt, outcome, now);
     }
 
@@ -435,7 +453,7 @@ impl Director for ServiceMesh {
             Purpose::Summary => return,
             Purpose::Probe(mut probe) => {
                 let result = probe.judge_failure(outcome.failure, now);
-                return probe.report(&mut self.detector, result, now);
+                return self.report(&mut probe, result, now);
             }
         }
         self.counters.requests += 1;

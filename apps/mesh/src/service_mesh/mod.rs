@@ -15,7 +15,10 @@ mod messages;
 mod name_index;
 mod output;
 mod probes;
+mod resolutions;
 mod synchronizing;
+#[cfg(test)]
+mod tests;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -37,6 +40,8 @@ pub use explain::Explained;
 pub use hosts::Host;
 use hosts::Hosts;
 pub use output::{Event, Output};
+pub use resolutions::Resolution;
+use resolutions::Resolutions;
 use synchronizing::Synchronizer;
 
 /// The TCP port on which every node accepts requests for all services.
@@ -60,6 +65,9 @@ pub struct ServiceMesh {
     registry: Registry,
     synchronizer: Synchronizer,
     hosts: Hosts,
+    resolutions: Resolutions,
+    /// See [`ServiceMesh::poll_full`].
+    full: Vec<Tenant>,
     detector: Detector,
     leases: Leases,
     removals: Removals,
@@ -84,6 +92,8 @@ impl ServiceMesh {
             registry: Registry::new(),
             synchronizer: Synchronizer::default(),
             hosts: Hosts::default(),
+            resolutions: Resolutions::default(),
+            full: Vec::new(),
             detector: Detector::new(node, prng.next_u64(), now),
             leases: Leases::new(node, prng.next_u64()),
             removals: Removals::new(node, prng.next_u64()),
@@ -120,6 +130,11 @@ impl ServiceMesh {
     /// Sets whether the registry may lack committed services. Then unknown names get 503 instead of 404.
     pub fn set_stale(&mut self, is_stale: bool) {
         self.is_stale = is_stale;
+    }
+
+    /// See [`ServiceMesh::set_stale`].
+    pub fn is_stale(&self) -> bool {
+        self.is_stale
     }
 
     /// Sets the other members of the cluster.
@@ -177,6 +192,7 @@ impl ServiceMesh {
         self.canaries.handle_timeout(now);
         self.federation.handle_timeout(self.registry.token().is_some(), now);
         self.report_demand(now);
+        self.end_wait_for_names(now);
     }
 
     /// When to call [`ServiceMesh::handle_timeout`]. An empty mesh has no timers.
@@ -184,6 +200,7 @@ impl ServiceMesh {
         let routers = self.reporting.iter().filter_map(|name| self.host(name.as_str()));
         Instant::earliest([
             self.synchronizer.poll_timeout(),
+            self.resolutions.wait_until,
             self.detector.poll_timeout(),
             self.leases.poll_timeout(),
             self.removals.poll_timeout(),
@@ -204,6 +221,18 @@ impl ServiceMesh {
             self.outputs.shrink_to(16);
         }
         output
+    }
+
+    /// A service that has refused an attempt because of its `requests_max`, since the last call.
+    #[inline]
+    pub fn poll_full(&mut self) -> Option<Tenant> {
+        self.full.pop()
+    }
+
+    /// Whether the proxy routes this name, here or to another region.
+    pub fn knows(&self, name: &str) -> bool {
+        self.host(name).is_some_and(|host| host.is_registered)
+            || self.federation.name_of(name).is_some()
     }
 
     /// The registry. The data plane may be a few milliseconds behind it.
@@ -275,6 +304,7 @@ impl ServiceMesh {
     pub fn memory_bytes(&self) -> usize {
         self.registry.memory_bytes()
             + self.hosts.memory_bytes()
+            + self.resolutions.memory_bytes()
             + self.detector.memory_bytes()
             + self.leases.memory_bytes()
             + self.removals.memory_bytes()

@@ -1,6 +1,7 @@
 //! What the mesh asks of its node, and what it tells operators.
 
 use alloc::boxed::Box;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,7 +10,7 @@ use base::NodeId;
 use proxy::{Plan, RequestHead};
 
 use super::Request;
-use crate::config::{Address, HealthStatus, Name, Phase};
+use crate::config::{Address, HealthStatus, Name, NamedAddress, Phase};
 use crate::federation::RegionState;
 use crate::registry::{Renewal, Verdict};
 use crate::{balancer, detector};
@@ -21,10 +22,15 @@ pub enum Output {
     Send { to: NodeId, message: Vec<u8> },
     /// Propose a command of the registry. It is repeated if it has no effect.
     Propose(Vec<u8>),
-    /// Let the proxy make this request, which is a health check or a poll of another region.
+    /// Let the proxy make this request, which is a health check or a poll of another region. It may have a
+    /// [body](Request::take_body).
     Probe { request: Box<Request>, head: Option<RequestHead>, plan: Plan },
     /// An instance at this address is gone: close the idle connections to it.
     Disconnect(Address),
+    /// Resolve the [current names](super::ServiceMesh::dns_names), and pass on what is known about them.
+    NamesChanged,
+    /// An address of this name has failed, and may be out of date.
+    ResolveAgain(Rc<NamedAddress>),
     /// The data plane has caught up with the registry, after a change.
     Synchronized,
     /// The renewal with this token has ended.

@@ -2,44 +2,73 @@
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
 use base::{Duration, Instant};
-use proxy::{Failure, Fields, Plan, RequestHead, ResponseHead, Target};
+use proxy::{Failure, Fields, Plan, RequestHead, ResponseHead, Target, Wire};
 
 use super::directing::{Purpose, wire_of};
 use super::{Output, Request, ServiceMesh};
-use crate::config::{InstanceKey, Name};
-use crate::detector::{Detector, ProbeResult, Reason, Ticket};
+use crate::config::{Address, HealthCheck, InstanceKey, Name};
+use crate::detector::{ProbeResult, Reason, Ticket};
+use crate::grpc;
+
+/// So much of the answer to a gRPC check is kept. It has 7 bytes, unless it has unknown fields.
+const ANSWER_MAX_BYTES: usize = 256;
 
 /// A health check in progress.
 pub(super) struct Probe {
     /// Until the result is reported.
     ticket: Option<Ticket>,
-    pub(super) target: Target,
+    key: InstanceKey,
+    address: Address,
+    wire: Wire,
+    /// For a gRPC check: the body of the request until that is taken, and then that of the response.
+    body: Option<Vec<u8>>,
     deadline: Instant,
     /// The field of the response that must have the ID of the instance.
     identity: Option<(String, Name)>,
 }
 
 impl Probe {
-    /// Only the first result counts.
-    pub(super) fn report(&mut self, detector: &mut Detector, result: ProbeResult, now: Instant) {
-        if let Some(ticket) = self.ticket.take() {
-            detector.handle_probe(ticket, result, now);
+    pub(super) fn target(&self) -> Target {
+        Target { address: self.address.socket().into(), wire: self.wire }
+    }
+
+    pub(super) fn handle_body(&mut self, data: &[u8]) {
+        if let Some(body) = &mut self.body {
+            body.extend_from_slice(
+                &data[..data.len().min(ANSWER_MAX_BYTES.saturating_sub(body.len()))],
+            );
         }
     }
 
-    pub(super) fn judge(&self, head: &ResponseHead) -> ProbeResult {
+    /// The result of a gRPC check whose response is complete.
+    pub(super) fn judge_call(&self, status: Option<u8>) -> Option<ProbeResult> {
+        Some(match (status, grpc::serving_status(self.body.as_ref()?)) {
+            (Some(0), Some(grpc::SERVING)) => ProbeResult::Passed,
+            (Some(0), Some(_)) => ProbeResult::Failed(Reason::NotServing),
+            (Some(0) | None, _) => ProbeResult::Failed(Reason::BadResponse),
+            (Some(code), _) => ProbeResult::Failed(Reason::GrpcStatus(code)),
+        })
+    }
+
+    /// The result, unless that depends on the body.
+    pub(super) fn judge(&self, head: &ResponseHead) -> Option<ProbeResult> {
         let is_other =
             |(field, id): &(String, Name)| head.fields.get(field) != Some(id.as_str().as_bytes());
-        match head.status {
+        Some(match head.status {
+            status if status != 200 && self.body.is_some() => {
+                ProbeResult::Failed(Reason::Status(status))
+            }
             status @ (..200 | 400..=428 | 430..) => ProbeResult::Failed(Reason::Status(status)),
             _ if self.identity.as_ref().is_some_and(is_other) => {
                 ProbeResult::Failed(Reason::WrongIdentity)
             }
             429 => ProbeResult::Degraded,
+            _ if self.body.is_some() => return None,
             _ => ProbeResult::Passed,
-        }
+        })
     }
 
     pub(super) fn judge_failure(&self, failure: Option<Failure>, now: Instant) -> ProbeResult {
@@ -58,7 +87,49 @@ impl Probe {
     }
 }
 
+impl Request {
+    /// The body to send with an [`Output::Probe`].
+    pub fn take_body(&mut self) -> Vec<u8> {
+        match &mut self.0 {
+            Purpose::Probe(Probe { body: Some(body), .. }) => core::mem::take(body),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// The request of a check, unless it only connects.
+fn head_of(check: &HealthCheck, service: &Name) -> Option<RequestHead> {
+    let (method, target) =
+        if check.grpc { ("POST", grpc::HEALTH_PATH) } else { ("GET", check.path.as_deref()?) };
+    let mut fields = Fields::default();
+    fields.add("user-agent", b"coterie-health-check");
+    if check.grpc {
+        fields.add("content-type", grpc::CONTENT_TYPE);
+    }
+    Some(RequestHead {
+        method: method.into(),
+        authority: service.to_string(),
+        target: target.into(),
+        fields,
+    })
+}
+
 impl ServiceMesh {
+    /// Only the first result of a probe counts.
+    pub(super) fn report(&mut self, probe: &mut Probe, mut result: ProbeResult, now: Instant) {
+        let Some(ticket) = probe.ticket.take() else { return };
+        match result {
+            ProbeResult::Passed | ProbeResult::Degraded => {
+                self.note_working(probe.key, probe.address)
+            }
+            ProbeResult::Failed(_) if self.fail_over(probe.key, probe.address, now) => {
+                result = ProbeResult::NotRun
+            }
+            ProbeResult::Failed(_) | ProbeResult::NotRun => {}
+        }
+        self.detector.handle_probe(ticket, result, now);
+    }
+
     pub(super) fn start_probe(
         &mut self,
         ticket: Ticket,
@@ -73,36 +144,32 @@ impl ServiceMesh {
         let Some((policy, registered)) = found else {
             return self.detector.handle_probe(ticket, ProbeResult::NotRun, now);
         };
-        let Some(address) = registered.instance.address.fixed() else {
+        let resolved = self.resolutions.get_mut(key).and_then(|it| it.choose(true, None, now));
+        // Other nodes may be able to resolve its name.
+        let Some(address) = registered.instance.address.fixed().or(resolved) else {
             return self.detector.handle_probe(ticket, ProbeResult::NotRun, now);
         };
-        let head = policy.check.path.clone().map(|target| {
-            let mut fields = Fields::default();
-            fields.add("user-agent", b"coterie-health-check");
-            RequestHead { method: "GET".into(), authority: name.to_string(), target, fields }
-        });
+        let (check, head) = (&policy.check, head_of(&policy.check, name));
         let timeout = Duration::from_millis(policy.check.timeout_ms.into());
         let plan = Plan {
             timeout: Some(timeout),
-            attempt_timeout: None,
+            call_timeout: check.grpc.then_some(timeout),
             connect_timeout: Some(timeout),
             idle_timeout: Some(timeout.times(2)),
             is_repeatable: true,
-            hedge_after: None,
+            head_max_bytes: policy.head_max_bytes,
             ..Plan::UNLIMITED
         };
         let probe = Probe {
             ticket: Some(ticket),
             deadline: now + timeout,
-            target: Target {
-                address: address.socket().into(),
-                wire: wire_of(Some(policy.protocol)),
-            },
-            identity: policy
-                .check
-                .identity_header
-                .clone()
-                .map(|field| (field, registered.id.clone())),
+            key,
+            address,
+            wire: if check.grpc { Wire::Http2 } else { wire_of(Some(policy.protocol)) },
+            body: check
+                .grpc
+                .then(|| grpc::health_request(check.grpc_service.as_deref().unwrap_or_default())),
+            identity: check.identity_header.clone().map(|field| (field, registered.id.clone())),
         };
         self.outputs.push_back(Output::Probe {
             request: Box::new(Request(Purpose::Probe(probe))),
@@ -118,9 +185,15 @@ mod tests {
 
     #[test]
     fn a_connection_that_fails_at_the_deadline_is_a_timeout() {
-        let target = Target { address: ([10, 0, 0, 1], 80).into(), wire: proxy::Wire::Http1 };
-        let probe =
-            Probe { ticket: None, target, deadline: Instant::from_millis(1_200), identity: None };
+        let probe = Probe {
+            ticket: None,
+            key: InstanceKey(0),
+            address: Address::UNRESOLVED,
+            wire: Wire::Http1,
+            body: None,
+            deadline: Instant::from_millis(1_200),
+            identity: None,
+        };
         for (millis, reason) in
             [(1_199, Reason::Refused), (1_200, Reason::Timeout), (9_000, Reason::Timeout)]
         {

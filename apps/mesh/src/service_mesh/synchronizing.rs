@@ -35,9 +35,19 @@ impl ServiceMesh {
         if self.synchronizer.poll_timeout().is_none_or(|due| now < due) {
             return;
         }
+        self.update_some(now);
+        if core::mem::take(&mut self.resolutions.have_names_changed) {
+            self.outputs.push_back(Output::NamesChanged);
+        }
+    }
+
+    fn update_some(&mut self, now: Instant) {
         for _ in 0..NAMES_AT_ONCE_MAX {
             let Some(name) = self.registry.poll_changed() else {
                 self.synchronizer.is_behind = false;
+                if self.resolutions.wait_until.is_some() {
+                    return;
+                }
                 self.synchronizer.version = self.registry.version();
                 return self.outputs.push_back(Output::Synchronized);
             };
@@ -55,8 +65,14 @@ impl ServiceMesh {
         let instances = service.map_or(&[][..], |service| &service.instances);
         let slot = self.hosts.find_or_insert(name, self.prng.next_u64());
         let host = &mut self.hosts[slot];
+        let (instances, is_awaited) = &self.resolutions.update(name, instances, now);
+        if *is_awaited && !host.balancer.is_unused() {
+            // The instances so far serve until the answer makes the name change again.
+            return;
+        }
         let is_gone = |address: &Address| {
-            instances.iter().all(|it| it.instance.address.fixed() != Some(*address))
+            *address != Address::UNRESOLVED
+                && instances.iter().all(|it| it.instance.address.fixed() != Some(*address))
         };
         let gone: Vec<_> =
             host.balancer.endpoints(now).map(|it| it.address).filter(is_gone).collect();

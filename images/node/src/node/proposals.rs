@@ -37,8 +37,7 @@ impl Node {
     }
 
     /// Why the cluster's version does not allow a command.
-    fn refusal_of(&mut self, command: &HeldCommand) -> Option<ServiceError> {
-        let version = self.state.version();
+    fn refusal_of(&mut self, command: &HeldCommand, version: u32) -> Option<ServiceError> {
         if !command.is_enabled_by(version) {
             return Some(NOT_ALL);
         }
@@ -54,7 +53,7 @@ impl Node {
     fn submit_for(&mut self, command: &HeldCommand, now: Instant) {
         let HeldCommand { service, ticket, ref bytes } = *command;
         if self.state.is_serving()
-            && let Some(error) = self.refusal_of(command)
+            && let Some(error) = self.refusal_of(command, self.state.version())
         {
             return self.end_if_failed(service, ticket, Err(error), now);
         }
@@ -139,4 +138,30 @@ fn outcome_of(completion: Completion) -> Outcome {
         }
     };
     Outcome::Failed(ServiceError::new(code, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh::registry::Command;
+
+    use super::*;
+    use crate::tests::world::World;
+
+    #[test]
+    fn only_new_settings_wait_for_the_last_old_member() {
+        let mut world = World::start();
+        let mut refusal = |name, version| {
+            let command = Command::DeleteRoute { name: base::Name::of_host(name).unwrap() };
+            let (service, bytes) = (&mesh_service::DEFINITION, command.encode().into());
+            world
+                .node_mut(1)
+                .refusal_of(&HeldCommand { service, ticket: Ticket(0), bytes }, version)
+        };
+        assert_eq!([refusal("shop", 5), refusal("shop.example.com", 6)], [None, None]);
+        let error = format!("{:?}", refusal("shop.example.com", 5));
+        assert!(
+            error.contains("not all members of the cluster support full host names"),
+            "{error}"
+        );
+    }
 }

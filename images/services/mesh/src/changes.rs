@@ -36,6 +36,8 @@ pub(super) enum Change {
     Comparison(Request),
     /// The result of a manifest with these changes.
     Manifest(Difference),
+    /// The first answers for new DNS names, so that a request right after the change finds its instance.
+    Resolution(Receipt),
 }
 
 pub(super) fn is_change(command: &str) -> bool {
@@ -150,8 +152,25 @@ impl MeshService {
         outcome: Outcome,
         now: Instant,
     ) {
-        if let Some(result) = self.advance_change(id, change, outcome, now).transpose() {
-            self.finish_change(id, result);
+        let Some(result) = self.advance_change(id, change, outcome, now).transpose() else {
+            return;
+        };
+        let (routed, registry) = (self.mesh().version(), self.mesh().registry());
+        match result {
+            Ok(receipt) if registry.has_dns_names() && routed < registry.version() => {
+                self.changes.insert(id, Change::Resolution(receipt));
+            }
+            result => self.finish_change(id, result),
+        }
+    }
+
+    /// The data plane has caught up.
+    pub(super) fn finish_resolved(&mut self) {
+        let waiting = self.changes.iter().filter(|(_, it)| matches!(it, Change::Resolution(_)));
+        for id in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(Change::Resolution(receipt)) = self.changes.remove(&id) {
+                self.finish_change(id, Ok(receipt));
+            }
         }
     }
 

@@ -27,7 +27,8 @@ pub const VERSION: u32 = 6;
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
-    ports: &[MESH_PORT],
+    ports: &[MESH_PORT, dns::PORT],
+    udp_ports: &[dns::PORT..=dns::PORT, dns::QUERY_PORTS],
     machine: Some(MachineDefinition {
         id: StateMachineId(REGISTRY),
         since: 3,

@@ -21,8 +21,10 @@ fn find<'a>(mesh: &'a ServiceMesh, name: &Name) -> Result<&'a Service, ServiceEr
 
 /// An instance with all of its fields, and its health.
 fn with_health(mesh: &ServiceMesh, registered: &Registered) -> Value {
-    let health =
-        mesh.detector().status(registered.key).map_or(HealthStatus::Healthy, |it| it.status);
+    let health = match mesh.resolution(registered.key) {
+        Some(resolution) if resolution.addresses().len() == 0 => HealthStatus::Unhealthy,
+        _ => mesh.detector().status(registered.key).map_or(HealthStatus::Healthy, |it| it.status),
+    };
     let mut tree = to_tree(&registered.instance);
     tree["health"] = health.name().into();
     tree

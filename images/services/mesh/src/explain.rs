@@ -10,14 +10,14 @@ use mesh::balancer::Preview;
 use mesh::canary::Side;
 use mesh::config::{Address, to_tree};
 use mesh::routing::{Action, DRAWS, Explanation};
-use mesh::{Explained, Host};
+use mesh::{Explained, Host, ServiceMesh};
 use proxy::RequestHead;
 use service::{ErrorCode, ServiceError};
 use shell::{Listing, Record, Value};
 
 use super::regions;
 use super::spans::Traced;
-use super::views::word;
+use super::views::{address_of, word};
 
 /// The request is assumed to come from the host.
 const CLIENT: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(Address::HOST), 0);
@@ -48,7 +48,7 @@ pub(super) fn show(
         (Some((service, preview)), _) => {
             let is_remote = !spill_over.is_empty() && service.balancer.capacity(now).share() == 0;
             let choice = if is_remote { "another region".into() } else { choice(preview) };
-            with_balancing(record, service, preview, choice, now)
+            with_balancing(record, &director.mesh, service, preview, choice, now)
         }
         (None, Action::Forward { .. }) => {
             record.with("choice", "none: this region has no such service")
@@ -108,6 +108,7 @@ fn choice(preview: &Preview) -> String {
 
 fn with_balancing(
     record: Record,
+    mesh: &ServiceMesh,
     service: &Host,
     preview: &Preview,
     choice: String,
@@ -115,7 +116,7 @@ fn with_balancing(
 ) -> Record {
     let instances = Listing::of(preview.instances.iter().zip(service.balancer.endpoints(now)))
         .column("id", |(instance, _)| Value::text(&instance.id))
-        .column("address", |(_, endpoint)| Value::text(endpoint.address))
+        .column("address", |(_, endpoint)| address_of(mesh, endpoint))
         .column("standing", |(instance, _)| instance.standing.name())
         .column("health", |(_, endpoint)| endpoint.health.name())
         .column("breaker", |(_, endpoint)| endpoint.breaker.name())

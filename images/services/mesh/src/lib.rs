@@ -17,8 +17,11 @@ mod network;
 mod queries;
 mod receipt;
 mod regions;
+mod resolving;
+mod shortages;
 mod spans;
 mod views;
+mod zone;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -29,7 +32,6 @@ use base::{Duration, Instant, LiteMap};
 use bytes::Bytes;
 use log::Level;
 use mesh::balancer::Locality;
-use mesh::config::Name;
 use mesh::registry::{encode_result, extension_of};
 use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
@@ -46,7 +48,9 @@ pub use definition::{DEFINITION, REGISTRY, VERSION};
 use freshness::Freshness;
 use network::{Tcp, proxy_id};
 use queries::Queries;
+use shortages::Shortage;
 use spans::Traced;
+use zone::Zone;
 
 /// The tickets of requests have this bit. Those without it are the numbers of connections.
 const OF_REQUEST: u64 = 1 << 63;
@@ -67,6 +71,10 @@ struct MeshService {
     director: Traced,
     proxy: Proxy<Traced>,
     budget: Budget,
+    resolver: dns::Resolver,
+    zone: Zone,
+    /// The oldest first.
+    shortages: Vec<Shortage>,
     freshness: Freshness,
     /// The version of the data plane, and since when it has that.
     synchronized: (u64, Instant),
@@ -109,6 +117,9 @@ impl MeshService {
             ),
             proxy,
             budget,
+            resolver: dns::Resolver::new(start.resolvers, entropy),
+            zone: Zone::new(start),
+            shortages: Vec::new(),
             freshness: Freshness::Unknown,
             synchronized: (0, Instant::ORIGIN),
             changes: LiteMap::new(),
@@ -156,14 +167,20 @@ impl MeshService {
             Output::Propose(command) => {
                 self.effects.push_back(Effect::Propose(UNAWAITED, command.into()));
             }
-            Output::Probe { request, head, plan } => {
-                self.proxy_mut().start_local(Traced::untraced(*request), head, plan)
+            Output::Probe { mut request, head, plan } => {
+                let body = request.take_body();
+                self.proxy_mut().start_local_with_body(Traced::untraced(*request), head, body, plan)
             }
             Output::Disconnect(address) => self.proxy_mut().close_idle(address.socket().into()),
             Output::Synchronized => self.handle_synchronized(),
             Output::Renewed { token, renewal } => self.handle_renewed(RequestId(token), renewal),
             Output::Drained { token, verdict } => self.handle_drained(RequestId(token), verdict),
-            Output::Event(name, event) => self.log(&name, &event, now),
+            Output::Event(name, event) => {
+                let level = if event.is_warning() { Level::Warn } else { Level::Info };
+                self.log(level, format_args!("{name}: {event}"), now)
+            }
+            Output::NamesChanged => self.handle_names_changed(now),
+            Output::ResolveAgain(named) => self.resolver.hurry(&named.name, now),
         }
     }
 
@@ -172,11 +189,16 @@ impl MeshService {
             self.synchronized = (self.mesh().version(), self.director.probe.get().now());
         }
         let services = self.mesh().registry().services();
-        let ports: Vec<u16> = services.filter_map(|(_, service)| service.policy.port).collect();
+        let mut ports: Vec<u16> = services.filter_map(|(_, service)| service.policy.port).collect();
         if ports != self.ports {
             self.ports.clone_from(&ports);
+            ports.retain(|port| !DEFINITION.ports.contains(port));
             self.effects.push_back(Effect::Reserve(Resource::Ports(ports)));
         }
+        let largest =
+            self.mesh().registry().services().map(|(_, it)| it.policy.head_max_bytes).max();
+        self.proxy.set_head_max_bytes(largest.unwrap_or(0) as usize);
+        self.finish_resolved();
         self.borrow_memory();
         self.queries.wake_watches(self.director.mesh.registry());
     }
@@ -192,14 +214,13 @@ impl MeshService {
         self.effects.push_back(Effect::Reserve(Resource::ClientMemory(bytes)));
     }
 
-    fn log(&mut self, name: &Name, event: &mesh::Event, now: Instant) {
+    fn log(&mut self, level: Level, line: core::fmt::Arguments<'_>, now: Instant) {
         self.count_second(now);
         if self.log_lines == LOG_LINES_PER_SECOND {
             return self.events_not_logged += 1;
         }
         self.log_lines += 1;
-        let level = if event.is_warning() { Level::Warn } else { Level::Info };
-        self.effects.push_back(Effect::Log(level, format!("{name}: {event}")));
+        self.effects.push_back(Effect::Log(level, format!("{line}")));
     }
 
     /// Does what is due once a second, while the mesh is active.
@@ -229,9 +250,21 @@ impl MeshService {
         self.freshness.begin_read().then_some(Effect::Read(CATCHING_UP))
     }
 
+    /// The same for DNS, whose answers must be as fresh.
+    #[inline]
+    fn poll_zone(&mut self, now: Instant) -> Option<Effect> {
+        if self.zone.is_idle() {
+            None
+        } else if self.freshness.may_relay() {
+            self.zone.poll_effect(&self.director.mesh, now)
+        } else {
+            self.freshness.begin_read().then_some(Effect::Read(CATCHING_UP))
+        }
+    }
+
     fn proxy_timeout(&self, now: Instant) -> Option<Instant> {
         let due = if self.proxy.has_work() { Some(now) } else { self.proxy.poll_timeout() };
-        due.filter(|_| self.freshness.may_relay())
+        Instant::earliest([due, self.zone.poll_timeout()]).filter(|_| self.freshness.may_relay())
     }
 
     #[inline(never)]
@@ -244,10 +277,15 @@ impl MeshService {
         if self.effects.is_empty() {
             self.answer_next_query(now);
         }
-        let effect = self.effects.pop_front().or_else(|| self.poll_relay());
+        let effect =
+            self.effects.pop_front().or_else(|| self.poll_relay()).or_else(|| self.poll_zone(now));
         if effect.is_none() {
-            let timeouts =
-                [self.mesh().poll_timeout(), self.queries.poll_timeout(), self.proxy_timeout(now)];
+            let timeouts = [
+                self.mesh().poll_timeout(),
+                self.queries.poll_timeout(),
+                self.proxy_timeout(now),
+                self.resolver.poll_timeout(),
+            ];
             (self.is_dirty, self.due) = (false, Instant::earliest(timeouts));
         }
         effect
@@ -288,9 +326,25 @@ impl Service for MeshService {
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
             Event::Accepted(stream) if let Some((port, client)) = stream.addresses() => {
-                self.proxy_mut().handle_accepted(proxy_id(stream.id()), port, client, now);
+                // A TCP service may have the port of DNS.
+                if port == dns::PORT && !self.ports.contains(&port) {
+                    self.is_dirty = true;
+                    self.effects.extend(self.zone.accept(stream, client.ip(), now));
+                } else {
+                    self.proxy_mut().handle_accepted(proxy_id(stream.id()), port, client, now);
+                }
                 self.count_second(now);
             }
+            Event::Datagram(datagram) => self.handle_datagram(datagram, now),
+            Event::Ready(mut stream) if self.zone.has(stream.id()) => {
+                self.is_dirty = true;
+                if self.freshness.may_relay() {
+                    self.zone.serve(stream, &self.director.mesh, now)
+                } else {
+                    stream.dismiss_news()
+                }
+            }
+            Event::Closed(id) if self.zone.has(id) => self.zone.forget(id),
             Event::Ready(mut stream) => {
                 stream.dismiss_news();
                 self.proxy_mut().handle_ready(proxy_id(stream.id()));
@@ -299,6 +353,7 @@ impl Service for MeshService {
             Event::Relay(streams) => {
                 self.proxy.work(&mut Tcp(streams), &mut self.director, now);
                 (self.is_dirty, self.has_relayed, self.is_relay_due) = (true, true, false);
+                self.collect_shortages(now);
                 if self.budget.is_outdated(self.proxy.status().used_bytes) {
                     self.borrow_memory();
                 }
@@ -312,6 +367,7 @@ impl Service for MeshService {
             self.is_relay_due |= self.proxy_mut().poll_timeout().is_some_and(|due| due <= now);
             self.mesh_mut().handle_timeout(now);
             self.queries.expire_watches(now);
+            self.resolve(now);
             self.count_second(now);
         }
     }

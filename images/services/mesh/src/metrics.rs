@@ -6,7 +6,7 @@ use base::Instant;
 use mesh::balancer::{BreakerState, EndpointStatus};
 use mesh::routing::RuleCounters;
 use mesh::{HealthStatus, Host, ServiceMesh};
-use proxy::Failure;
+use proxy::{Failure, Usage};
 use telemetry::Page;
 
 use super::MeshService;
@@ -18,6 +18,7 @@ const SAMPLES_MAX: usize = 256;
 /// The name, the type and the help text of a metric, and how to get its value.
 type Metric<F> = (&'static str, &'static str, &'static str, F);
 type OfService = fn(&Host, Instant) -> u64;
+type OfUsage = fn(&Usage) -> usize;
 type OfRule = fn(&RuleCounters) -> u64;
 type OfInstance = fn(&EndpointStatus<'_>) -> u32;
 
@@ -34,6 +35,14 @@ const OF_SERVICES: [Metric<OfService>; 4] = [
     ("coterie_mesh_service_is_in_panic", "gauge", "1 if health is ignored.", |host, _| {
         host.balancer.is_in_panic().into()
     }),
+];
+
+const OF_USAGE: [Metric<OfUsage>; 3] = [
+    ("coterie_mesh_service_in_progress", "gauge", "Requests and connections of a service.", |it| {
+        it.requests
+    }),
+    ("coterie_mesh_service_waiting", "gauge", "Those beyond its share.", |it| it.waiting),
+    ("coterie_mesh_service_buffer_bytes", "gauge", "Its part of the buffers.", |it| it.bytes),
 ];
 
 const OF_RULES: [Metric<OfRule>; 6] = [
@@ -100,6 +109,7 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
     super::regions::write_metrics(mesh, page, now);
     if mesh.registry().services().next().is_some() {
         write_services(mesh, page, now);
+        write_usage(service, page, now);
         write_rules(mesh, page);
         write_instances(mesh, page, now);
     }
@@ -117,6 +127,19 @@ fn write_services(mesh: &ServiceMesh, page: &mut Page, now: Instant) {
     for (host, (failure, count)) in all.filter(|(_, (_, count))| *count > 0).take(SAMPLES_MAX) {
         let labels = format!("service=\"{}\",failure=\"{}\"", host.name, failure.name());
         failures.sample(&labels, count);
+    }
+}
+
+fn write_usage(service: &MeshService, page: &mut Page, now: Instant) {
+    let usage = service.usage();
+    for (name, kind, help, value) in OF_USAGE {
+        page.metric(name, kind, help).by("service", usage.iter().map(|it| (it.0, value(&it.1))));
+    }
+    let help = "1 if requests have failed for lack of a resource in the last minute.";
+    let mut exhausted = page.metric("coterie_mesh_is_exhausted", "gauge", help);
+    for shortage in service.recent_shortages(now) {
+        let name = shortage.service.as_ref().map_or("", |name| name.as_str());
+        exhausted.sample(&format!("service=\"{name}\",resource=\"{}\"", shortage.resource), 1_u64);
     }
 }
 

@@ -151,7 +151,7 @@ impl MeshService {
         let record = match (query.request.command, name) {
             ("status", _) => views::status(self, now),
             ("services", _) => views::services(mesh, now),
-            ("health", _) => views::health(mesh, name, now)?,
+            ("health", _) => views::health(self, name, now)?,
             ("routes", _) => views::routes(mesh, name)?,
             ("canaries", _) => return views::canaries(mesh, name, now),
             ("regions", _) => regions::list(mesh, now),

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use base::Instant;
 use mesh::balancer::{BreakerState, EndpointStatus};
-use mesh::config::{Name, to_tree};
+use mesh::config::{Location, Name, to_tree};
 use mesh::{HealthStatus, Host, ServiceMesh};
-use proxy::Failure;
+use proxy::{Failure, Usage};
 use service::{Response, ServiceError};
 use shell::{Listing, Record, Value};
 
@@ -35,6 +35,12 @@ pub(super) fn is_available(endpoint: &EndpointStatus<'_>) -> bool {
     endpoint.health != HealthStatus::Unhealthy && endpoint.breaker == BreakerState::Closed
 }
 
+/// The address of an instance as it was registered.
+pub(super) fn address_of(mesh: &ServiceMesh, endpoint: &EndpointStatus<'_>) -> Value {
+    let named = mesh.resolution(endpoint.key).map(|it| Location::Named(it.named.clone()));
+    Value::text(named.unwrap_or(Location::Fixed(endpoint.address)))
+}
+
 /// The name of a setting's value in JSON.
 pub(super) fn word(tree: serde_json::Value) -> Value {
     Value::text(tree.as_str().unwrap_or_default())
@@ -47,6 +53,10 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
     let mut failures = Listing::new(&["failure", "requests"]);
     for (failure, count) in Failure::ALL.into_iter().zip(service.failures()) {
         failures.push([failure.name().into(), count.into()]);
+    }
+    let mut usage = Listing::new(&["service", "in_progress", "waiting", "buffer_bytes"]);
+    for (name, Usage { requests, waiting, bytes }) in service.usage() {
+        usage.push([Value::text(name), requests.into(), waiting.into(), bytes.into()]);
     }
     Record::default()
         .with("version", mesh.version())
@@ -72,9 +82,19 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
         .with("events_not_logged", service.events_not_logged)
         .with("invalid_messages", service.invalid_messages)
         .with("failures", failures)
+        .with("usage", usage)
+        .with("exhausted", service.list_shortages(None, now))
 }
 
 impl MeshService {
+    /// The services that have a part of the proxy now.
+    pub(super) fn usage(&self) -> Vec<(&Name, Usage)> {
+        let usage = |name: &Name| Some(self.proxy.usage(self.mesh().tenant_of(name.as_str())?));
+        let all =
+            self.mesh().registry().services().filter_map(|(name, _)| Some((name, usage(name)?)));
+        all.filter(|(_, usage)| *usage != Usage::default()).collect()
+    }
+
     /// The failed requests in the order of [`Failure::ALL`], with those that were never routed.
     pub(super) fn failures(&self) -> [u64; Failure::ALL.len()] {
         let mut failures = self.mesh().counters().failures;
@@ -106,10 +126,11 @@ pub(super) fn services(mesh: &ServiceMesh, now: Instant) -> Record {
 
 /// The instances of one service or of all, those with problems first.
 pub(super) fn health(
-    mesh: &ServiceMesh,
+    service: &MeshService,
     only: Option<&Name>,
     now: Instant,
 ) -> Result<Record, ServiceError> {
+    let mesh = service.mesh();
     if let Some(name) = only.filter(|name| mesh.registry().service(name.as_str()).is_none()) {
         return Err(absent("service", name));
     }
@@ -127,7 +148,7 @@ pub(super) fn health(
             for endpoint in host.balancer.endpoints(now).filter(is_next) {
                 rows += 1;
                 if rows <= ROWS_MAX {
-                    listing.push(health_row(mesh, host, &endpoint));
+                    listing.push(health_row(service, host, &endpoint));
                 }
             }
         }
@@ -139,21 +160,22 @@ pub(super) fn health(
     Ok(Record::default()
         .with("not_listed", rows.saturating_sub(ROWS_MAX))
         .with("instances", listing)
-        .with("in_panic", panicking))
+        .with("in_panic", panicking)
+        .with("exhausted", service.list_shortages(only, now)))
 }
 
-fn health_row(mesh: &ServiceMesh, host: &Host, endpoint: &EndpointStatus<'_>) -> [Value; 10] {
+fn health_row(service: &MeshService, host: &Host, endpoint: &EndpointStatus<'_>) -> [Value; 10] {
+    let mesh = service.mesh();
     let checks = mesh.detector().status(endpoint.key);
     let failing = checks.filter(|it| it.status != HealthStatus::Healthy || it.is_in_doubt);
-    let note = match (failing.and_then(|it| it.reason), endpoint.trial_in) {
-        (Some(reason), _) => Some(Value::text(reason)),
-        (None, Some(wait)) => Some(Value::text(format_args!("trial in {wait}"))),
-        (None, None) => None,
-    };
+    let trial = endpoint.trial_in.map(|wait| format!("trial in {wait}"));
+    let mut notes = Vec::from_iter(failing.and_then(|it| Some(it.reason?.to_string())).or(trial));
+    notes.extend(mesh.resolution(endpoint.key).map(|it| service.describe_resolution(it)));
+    let note = (!notes.is_empty()).then(|| Value::text(notes.join("; ")));
     [
         Value::text(&host.name),
         Value::text(endpoint.id),
-        Value::text(endpoint.address),
+        address_of(mesh, endpoint),
         endpoint.health.name().into(),
         endpoint.breaker.name().into(),
         endpoint.in_progress.into(),

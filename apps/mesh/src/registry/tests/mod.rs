@@ -1,6 +1,7 @@
 //! Tests of the registry and its protocols, and what they share.
 
 mod commands;
+mod extensions;
 mod leases;
 mod limits;
 mod manifests;

@@ -39,12 +39,24 @@ impl ServiceMesh {
         response.text = format!("{}: {}", routed.selection, response.text);
         let service = self.registry.service(routed.selection.service.as_str());
         let is_on_host = |it: &Registered| {
-            it.instance.address.fixed().is_some_and(|it| *it.socket().ip() == Address::HOST)
+            let resolved = self.resolution(it.key).and_then(|it| Some(it.addresses().next()?.0));
+            it.instance
+                .address
+                .fixed()
+                .or(resolved)
+                .is_some_and(|it| *it.socket().ip() == Address::HOST)
         };
         if response.failure == Some(Failure::ConnectFailed)
             && service.is_some_and(|service| service.instances.iter().any(is_on_host))
         {
             response.text += " A port of the host needs 'coterie allow PORT'.";
+        }
+        let is_unresolved =
+            |it: &Registered| self.resolution(it.key).is_some_and(|it| it.addresses().len() == 0);
+        if response.failure == Some(Failure::NoInstance)
+            && service.is_some_and(|service| service.instances.iter().any(is_unresolved))
+        {
+            response.text += " A DNS name has no address; `mesh health` says why.";
         }
     }
 
@@ -65,15 +77,25 @@ impl ServiceMesh {
             tried,
         };
         let (picked, wire) = (pick(&mut service.balancer, &choice, now), wire_of(service.protocol));
+        let hash = service.hash_key.as_ref().map(|_| delivery.hash);
         self.collect_events(slot, now);
         let lease = picked.map_err(|error| match error {
             PickError::NoInstance => Failure::NoInstance,
-            PickError::Overloaded => Failure::Overloaded,
+            PickError::Overloaded => {
+                if !self.full.contains(&slot.tenant()) {
+                    self.full.push(slot.tenant());
+                }
+                Failure::Overloaded
+            }
         })?;
+        let resolved = self
+            .resolutions
+            .get_mut(lease.key())
+            .and_then(|it| it.choose(delivery.attempts == 0, hash, now));
         delivery.tried[delivery.attempts % MESH_TRIED_MAX] = lease.key();
         delivery.attempts += 1;
-        let target = Target { address: lease.address().socket().into(), wire };
-        Ok((Attempt { lease: Some(lease), ..Attempt::default() }, target))
+        let target = Target { address: resolved.unwrap_or(lease.address()).socket().into(), wire };
+        Ok((Attempt { lease: Some(lease), resolved, ..Attempt::default() }, target))
     }
 
     pub(super) fn note_response(
@@ -94,6 +116,9 @@ impl ServiceMesh {
         self.hosts[slot].balancer.record(lease, answer, now);
         if answer == Answer::Success {
             self.detector.handle_answer(lease.key(), now);
+            if let Some(address) = attempt.resolved {
+                self.note_working(lease.key(), address);
+            }
         }
         self.collect_events(slot, now);
     }
@@ -113,7 +138,6 @@ impl ServiceMesh {
         }
         let Some((delivery, mut lease)) = request.delivery().zip(attempt.lease) else { return };
         let Some(slot) = delivery.service else { return };
-        let balancer = &mut self.hosts[slot].balancer;
         match outcome {
             AttemptOutcome::Completed { grpc_status } => {
                 delivery.has_grpc_error =
@@ -122,7 +146,7 @@ impl ServiceMesh {
                 let is_hurried = grpc_status == Some(DEADLINE_EXCEEDED)
                     && matches!(delivery.deadline, Deadline::Chosen(_));
                 if delivery.has_grpc_error && !is_hurried && !delivery.has_client_given_up(now) {
-                    balancer.record(&mut lease, Answer::RemoteError, now);
+                    self.hosts[slot].balancer.record(&mut lease, Answer::RemoteError, now);
                 }
             }
             // Either side may be the silent one.
@@ -131,12 +155,14 @@ impl ServiceMesh {
             AttemptOutcome::Failed(_) if delivery.has_client_given_up(now) => {
                 self.detector.handle_suspicion(lease.key(), now)
             }
+            AttemptOutcome::Failed(_)
+                if attempt.resolved.is_some_and(|it| self.fail_over(lease.key(), it, now)) => {}
             AttemptOutcome::Failed(_) => {
-                balancer.record(&mut lease, Answer::LocalError, now);
+                self.hosts[slot].balancer.record(&mut lease, Answer::LocalError, now);
                 self.detector.handle_suspicion(lease.key(), now);
             }
         }
-        balancer.release(lease, now);
+        self.hosts[slot].balancer.release(lease, now);
         self.collect_events(slot, now);
     }
 }
