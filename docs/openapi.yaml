@@ -335,6 +335,34 @@ paths:
             application/json: {schema: {type: object}}
             application/x-protobuf: {schema: {type: string, format: binary}}
         default: {$ref: "#/components/responses/Error"}
+  /v1/metrics:
+    post:
+      summary: Passes metrics in OTLP on to the collector
+      requestBody:
+        content:
+          application/json: {schema: {type: object}}
+          application/x-protobuf: {schema: {type: string, format: binary}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: object}}
+            application/x-protobuf: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/logs:
+    post:
+      summary: Passes logs in OTLP on to the collector
+      requestBody:
+        content:
+          application/json: {schema: {type: object}}
+          application/x-protobuf: {schema: {type: string, format: binary}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: object}}
+            application/x-protobuf: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/traces/{id}:
     parameters:
       - {name: id, in: path, required: true, schema: {type: string}}
@@ -842,6 +870,7 @@ components:
 
   requestBodies:
     Settings:
+      description: Durations and sizes may have units, as in "5s" and "128Mi". Field names may have - for _.
       required: true
       content:
         application/json: {schema: {type: object}}
@@ -954,8 +983,9 @@ components:
       type: object
       required: [id, role, membership, health, health_reason, admission, joining, leader, term, vote,
         commit_index, last_applied, last_index, persisted_index, reads, damage, same_number, snapshot,
-        clock_skew, peers]
+        clock_skew, peers, warnings]
       properties:
+        warnings: {type: string, nullable: true}
         id: {type: integer}
         role: {type: string, enum: [follower, candidate, leader]}
         membership: {type: string}

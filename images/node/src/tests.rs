@@ -3,5 +3,6 @@
 mod admission;
 mod containers;
 mod mesh;
+mod mesh_names;
 mod trace;
 pub(crate) mod world;

@@ -23,7 +23,9 @@ use requests::Requests;
 /// The names of the services.
 pub const SERVICES: [&str; 2] = ["orders", "stock"];
 /// The host name of the route table, which leads `/SERVICE` to that service.
-const ROUTE: &str = "shop";
+const ROUTE: &str = "*.shop.test";
+/// A host name that it matches.
+const ROUTED_HOST: &str = "WWW.shop.test:8080";
 /// The ports of the backends.
 const PORTS: Range<u16> = 3_000..3_006;
 /// The maximum number of requests in progress, apart from that of the operator.

@@ -63,7 +63,7 @@ impl Item {
             })
         };
         match self {
-            Item::Service(_) => json!({ "connect_timeout_ms": stamp }),
+            Item::Service(_) => json!({ "connect_timeout_ms": stamp, "streams_max": stamp % 2 }),
             Item::Instance(port) => {
                 json!({ "address": format!("{HOST_ADDRESS}:{port}"), "weight": stamp })
             }

@@ -1,7 +1,7 @@
 //! Checks that a request reaches its own service intact, a `POST` at most once, and that the client gets what
 //! a backend has answered to that very request.
 
-use super::{ROUTE, SERVICES, service_of};
+use super::{ROUTED_HOST, SERVICES, service_of};
 use crate::http::{Request, Response};
 
 /// For each request, by its number: its service, and the ports of the backends that it has reached.
@@ -23,7 +23,7 @@ impl Requests {
         let (number, name) = (self.0.len(), SERVICES[service]);
         self.0.push((service, Vec::new()));
         let (line, body) = (format!("{method} /{name}/{number}"), request_body(number).into());
-        (number, Request { service: Some(if is_routed { ROUTE } else { name }), line, body })
+        (number, Request { service: Some(if is_routed { ROUTED_HOST } else { name }), line, body })
     }
 
     /// Checks a request that a backend has read. Returns the body of its response, and whether it is a retry.

@@ -109,3 +109,24 @@ fn the_token_is_saved_but_not_shown_and_goes_with_the_last_region() {
     assert_eq!(world.answers("orders", 1), [11]);
     assert_eq!(world.send(1, marked(&format!("{token} orders"))).status, 302);
 }
+
+#[test]
+fn a_spilled_request_has_its_deadline_and_the_settings_of_its_service_but_no_defaults() {
+    let mut world = World::federated(&[orders(&[11]), orders(&[12])]);
+    let mut head = marked(&token_of(&world, 1));
+    let limits = |world: &mut World, mut head: RequestHead| {
+        let routed =
+            proxy::Director::route(&mut world.nodes[0], &mut head, super::CLIENT, world.now);
+        let proxy::Routing::Forward { plan, .. } = routed.1 else { panic!("not forwarded") };
+        [plan.timeout, plan.idle_timeout, plan.call_timeout].map(|it| it.map(|it| it.as_millis()))
+    };
+    assert_eq!(limits(&mut world, head.clone()), [None; 3]);
+    world.apply(
+        0,
+        &json!({"services": {"orders": {"idle_timeout_ms": 500, "check": {"enabled": false}}}}),
+    );
+    head.method = "POST".into();
+    head.fields.add("content-type", b"application/grpc");
+    head.fields.add("grpc-timeout", b"2M");
+    assert_eq!(limits(&mut world, head), [None, Some(500), Some(120_000)]);
+}
