@@ -353,6 +353,7 @@ impl Service for MeshService {
             Event::Relay(streams) => {
                 self.proxy.work(&mut Tcp(streams), &mut self.director, now);
                 (self.is_dirty, self.has_relayed, self.is_relay_due) = (true, true, false);
+                self.director.label_streams(streams);
                 self.collect_shortages(now);
                 if self.budget.is_outdated(self.proxy.status().used_bytes) {
                     self.borrow_memory();
