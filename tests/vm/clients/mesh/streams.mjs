@@ -56,19 +56,20 @@ for (const [clients, bytes] of [
 for (const count of [512, 3000]) {
   test(`${count} WebSockets leave room for another service, and a shortage shows`, async (t) => {
     const { name } = await serve(t, `chat${count}`);
-    const open = [];
+    const [open, errors] = [[], new Set()];
     const closeAll = () => open.map((socket) => socket.terminate());
     t.after(closeAll);
     let tried = 0;
     const visit = async () => {
       while (tried++ < count) {
         const socket = rig.webSocket(name);
-        const isRefused = (error) => assert.match(error.message, /response: 503/);
-        await once(socket, "open").then(() => open.push(socket), isRefused);
+        const note = (error) => errors.add(error.message);
+        await once(socket, "open").then(() => open.push(socket), note);
       }
     };
     await besideAnotherService(t, () => rig.times(200, visit));
     t.diagnostic(`${open.length} are open`);
+    for (const error of errors) assert.match(error, /response: 503/);
     assert.ok(open.length >= 256);
     if (open.length < count) await assertExhausted(name);
     await Promise.all(open.map(rig.assertEchoes));

@@ -16,7 +16,7 @@ async function downloadWithPause(session, service) {
 
 for (const protocol of PROTOCOLS) {
   for (const connections of [100, 1]) {
-    const where = `on ${connections === 1 ? "one connection" : "their own connections"}, with an ${protocol} instance`;
+    const where = `on ${connections === 1 ? "one connection" : "100 connections"}, to an ${protocol} instance`;
 
     test(`100 uploads of 200 KB ${where}`, async (t) => {
       const { name } = await serve(t, `up-${protocol}-${connections}`, { protocol });

@@ -35,6 +35,7 @@ mod mishaps;
 mod netio;
 mod networks;
 mod old_disks;
+mod otlp;
 mod packets;
 mod pasting;
 mod power;
@@ -158,6 +159,14 @@ pub const ALL: &[Test] = &[
     full("redis-benchmark", 420, libraries::benchmark),
     default("trace-error", 60, tracing::error),
     full("otel-sdk", 240, tracing::sdk),
+    full("otel-express", 240, otlp::express),
+    full("otel-instrument", 240, otlp::instrument),
+    full("otel-load", 420, otlp::load),
+    full("otel-outage", 240, otlp::outage),
+    full("otel-fields", 120, otlp::fields),
+    full("mesh-flask", 240, |world| tracing::behind_mesh(world, "flask")),
+    full("mesh-grpc-spans", 240, |world| tracing::behind_mesh(world, "grpc")),
+    full("container-trace", 240, |world| tracing::behind_mesh(world, "container")),
     full("collector", 240, tracing::collector),
     default("leader-killed", 60, failures::leader_killed),
     default("leader-paused", 60, failures::leader_paused),

@@ -8,7 +8,7 @@ use harness::tcp;
 
 use super::{SKIPPED, World, require};
 
-fn program(world: &mut World, name: &str, arguments: &[&str]) -> Result<()> {
+pub(super) fn program(world: &mut World, name: &str, arguments: &[&str]) -> Result<()> {
     let cluster = world.cluster()?;
     let mut command = Command::new("tests/vm/clients/run");
     command.args([name, &cluster.port_base.to_string(), &cluster.name]).args(arguments);
@@ -29,6 +29,11 @@ pub fn sdk(world: &mut World) -> Result<()> {
 /// Export to rotel under load, while a node is killed.
 pub fn collector(world: &mut World) -> Result<()> {
     program(world, "collector", &["3"])
+}
+
+/// A case of `behind_mesh.py`: the traces of programs behind the mesh.
+pub fn behind_mesh(world: &mut World, case: &str) -> Result<()> {
+    program(world, "behind_mesh", &[case])
 }
 
 /// A request that was not sampled fails. The host shows its trace, with the names of the functions.

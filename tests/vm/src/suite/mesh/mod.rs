@@ -116,7 +116,7 @@ fn apply(cluster: &Cluster) -> Result<Backend> {
 /// What `get` prints applies without changes.
 fn round_trip(cluster: &Cluster) -> Result<()> {
     let file = cluster.folder().join("saved");
-    for syntax in ["toml", "json"] {
+    for syntax in ["toml", "json", "yaml"] {
         fs::write(&file, cluster.run(&["get", "-o", syntax])?)?;
         let output =
             cluster.command(&["apply", "-", "--prune"]).stdin(fs::File::open(&file)?).output()?;
