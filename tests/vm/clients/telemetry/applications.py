@@ -55,12 +55,13 @@ def check_arrival(receiver: Receiver, command: list[str], count: int, queries: i
     """Nothing is waited for: what the node has acknowledged is at the collector."""
     spans, metrics, logs = ([it for node, it in receiver.items(name) if node == 0] for name in MESSAGES)
     found = [sum(it.kind == SERVER for it in spans), sum(it.name == "query" for it in spans)]
-    assert found == [count, count * queries], found
+    warnings = [it.body.string_value for it in logs if not it.body.string_value.startswith("order ")]
+    assert found == [count, count * queries], (found, warnings)
     assert sum(len(it.events) for it in spans) == count
     durations = [it for it in metrics if it.name.startswith("http.server.") and it.name.endswith("duration")]
     assert sum(sum(point.bucket_counts) for point in durations[-1].histogram.data_points) == count
     if command == FLASK:
-        assert sum(it.body.string_value.startswith("order ") for it in logs) == count
+        assert len(logs) - len(warnings) == count
     receiver.bodies.clear()
 
 
@@ -79,11 +80,10 @@ def express(cluster: Cluster, receiver: Receiver) -> None:
 
 
 def instrument(cluster: Cluster, receiver: Receiver) -> None:
-    """The default is gRPC without compression."""
-    protocols: list[dict[str, str]] = [{}, {"protocol": "http/protobuf"}]
-    compressions = [{}, {"compression": "gzip"}, {"compression": "deflate"}]
-    for protocol, compression in itertools.product(protocols, compressions):
-        with shop(cluster, FLASK, **protocol, **compression) as port:
+    """The default is gRPC without compression. The SDK has deflate only for HTTP."""
+    http = [{"protocol": "http/protobuf", "compression": it} for it in ["none", "gzip", "deflate"]]
+    for options in [{}, {"compression": "gzip"}, *http]:
+        with shop(cluster, FLASK, **options) as port:
             order(port, 100, 100, queries=9)
         check_arrival(receiver, FLASK, 100, queries=9)
 
