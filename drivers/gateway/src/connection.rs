@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use smoltcp::iface::{SocketHandle, SocketSet};
 use smoltcp::socket::tcp::{self, CongestionControl, RecvError, SocketBuffer, State};
-use socket2::{Domain, Socket, Type};
+use smoltcp::wire::TcpSeqNumber;
+use socket2::{Domain, Socket, TcpKeepalive, Type};
 use vmm_sys_util::epoll::EventSet;
 
 use crate::frames::{self, Ports};
@@ -29,6 +30,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(300);
 /// The same while the node's window is closed. smoltcp 0.14 does not probe it after a retransmission timeout,
 /// so a lost window update would stall the connection.
 const ZERO_WINDOW_KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// A program that has closed its socket looks like one that still waits for a response, until Linux forgets
+/// that socket a minute later and resets a probe.
+const HOST_KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// How long the node has to take what a server has sent before it reset the connection.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many segments a connection sends before others have their turn.
@@ -38,6 +42,8 @@ pub(crate) struct Connection {
     pub(crate) host: Socket,
     /// The node has opened it.
     pub(crate) is_outgoing: bool,
+    /// The sequence number of the node's SYN.
+    pub(crate) syn: Option<TcpSeqNumber>,
     /// Whether it is in the queue of those that want to send.
     pub(crate) is_queued: bool,
     /// Its entry among the timers.
@@ -51,9 +57,11 @@ pub(crate) struct Connection {
     ready: EventSet,
     /// The host has not accepted yet, so the node's SYN is not answered.
     is_connecting: bool,
-    /// The end of the host's stream was passed on.
+    /// The end of the host's stream was read.
     has_host_finished: bool,
-    /// The end of the node's stream was passed on.
+    /// The end of the node's stream has arrived …
+    has_node_closed: bool,
+    /// … and was passed on.
     has_node_finished: bool,
     /// The last segment was sent. TIME-WAIT is skipped, because ports are used in rotation.
     is_tcp_over: bool,
@@ -67,6 +75,7 @@ impl Connection {
     fn new(host: Socket, is_outgoing: bool) -> io::Result<Connection> {
         host.set_nonblocking(true)?;
         host.set_tcp_nodelay(true)?;
+        host.set_tcp_keepalive(&TcpKeepalive::new().with_time(HOST_KEEP_ALIVE))?;
         let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
         let mut socket = tcp::Socket::new(buffer(RECEIVE_BYTES), buffer(SEND_BYTES));
         socket.set_nagle_enabled(false);
@@ -78,6 +87,7 @@ impl Connection {
         Ok(Connection {
             host,
             is_outgoing,
+            syn: None,
             is_queued: false,
             timer: None,
             sockets,
@@ -86,6 +96,7 @@ impl Connection {
             ready: EventSet::empty(),
             is_connecting: is_outgoing,
             has_host_finished: false,
+            has_node_closed: false,
             has_node_finished: false,
             is_tcp_over: false,
             is_aborted: false,
@@ -160,6 +171,7 @@ impl Connection {
             stack.receive(&ack, &mut self.sockets, outbox, now);
         }
         stack.receive(frame, &mut self.sockets, outbox, now);
+        self.has_node_closed |= self.tcp().state() == State::CloseWait;
         // A reset during the handshake makes a passive socket listen again.
         if self.tcp().is_listening() {
             self.abort();
@@ -226,7 +238,7 @@ impl Connection {
 
     fn read_host(&mut self) -> io::Result<()> {
         let tcp: &mut tcp::Socket<'_> = self.sockets.get_mut(self.handle);
-        while tcp.can_send() && self.ready.contains(EventSet::IN) {
+        while !self.has_host_finished && tcp.can_send() && self.ready.contains(EventSet::IN) {
             let mut room_bytes = 0;
             let read = |room: &mut [u8]| {
                 room_bytes = room.len();
@@ -234,15 +246,16 @@ impl Connection {
             };
             let Ok(count) = tcp.send(read) else { break };
             match unless_blocked(count)? {
-                Some(0) => {
-                    self.has_host_finished = true;
-                    tcp.close();
-                }
+                Some(0) => self.has_host_finished = true,
                 // After a short read the socket is empty, except for an end that was already reported.
                 Some(count) if count == room_bytes => {}
                 Some(_) if self.ready.contains(EventSet::READ_HANG_UP) => {}
                 Some(_) | None => self.ready.remove(EventSet::IN),
             }
+        }
+        // In LAST-ACK, smoltcp 0.14 ignores window updates.
+        if self.has_host_finished && (tcp.state() != State::CloseWait || tcp.send_queue() == 0) {
+            tcp.close();
         }
         Ok(())
     }
@@ -282,10 +295,18 @@ impl Connection {
         !self.tcp().is_open()
     }
 
+    /// Whether this SYN shows that the node has forgotten it, and the host has got all its data.
+    pub(crate) fn is_replaced_by(&self, syn: TcpSeqNumber) -> bool {
+        self.syn.is_some_and(|own| own != syn) && !self.tcp().can_recv()
+    }
+
     /// Whether nothing is left to do on either side.
     pub(crate) fn is_over(&self) -> bool {
         // A host that still writes may never read, so it is told of a reset without delay.
-        let is_draining = self.tcp().can_recv() && self.has_host_finished && !self.is_aborted;
+        // But a node forgets a connection soon after its FIN, and a slow host must still get all before that.
+        let is_writing = self.ready & (EventSet::IN | EventSet::READ_HANG_UP) == EventSet::IN;
+        let may_read = self.has_host_finished || self.has_node_closed && !is_writing;
+        let is_draining = self.tcp().can_recv() && may_read && !self.is_aborted;
         (self.is_tcp_over || self.tcp().remote_endpoint().is_none()) && !is_draining
     }
 }

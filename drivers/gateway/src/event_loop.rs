@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use vmm_sys_util::eventfd::{EFD_CLOEXEC, EFD_NONBLOCK, EventFd};
 use vswitch::clock::Clock;
 
 use crate::exposed::Exposed;
-use crate::peer::{Peer, Shared};
+use crate::peer::{Peer, RESERVE, Shared};
 use crate::poller::{Poller, Token};
 use crate::uplink::{Outbox, Port, Uplink};
 use crate::{Forward, Node, Station, frames};
@@ -25,6 +26,7 @@ enum Command {
     Allow(BTreeSet<u16>),
     Expose(Vec<Forward>),
     Close(u16),
+    ResolveWith(SocketAddr),
     Stop,
 }
 
@@ -71,6 +73,11 @@ impl Handle {
         self.execute(Command::Close(host_port));
     }
 
+    /// Sets the DNS server that gets the queries of nodes. Until then they are dropped.
+    pub fn resolve_with(&self, server: SocketAddr) {
+        self.execute(Command::ResolveWith(server));
+    }
+
     fn execute(&self, command: Command) {
         let _ = self.submit(command).recv();
     }
@@ -107,6 +114,7 @@ pub struct Gateway {
 impl Gateway {
     /// A gateway with these addresses, without network, nodes and allowed ports. Each connection takes a
     /// descriptor; those beyond `connections_max` are reset, so that the rest of the process keeps working.
+    /// Ports that have hardly any connections share 16 more.
     ///
     /// # Errors
     /// If the process is out of descriptors.
@@ -122,7 +130,14 @@ impl Gateway {
             uplink: None,
             peers: BTreeMap::new(),
             exposed: Exposed::new(),
-            shared: Shared { poller, outbox, allowed, room: 0, now: Duration::ZERO },
+            shared: Shared {
+                poller,
+                outbox,
+                allowed,
+                resolver: None,
+                room: 0,
+                now: Duration::ZERO,
+            },
             clock: Clock::start(),
             requests,
             _waker: waker.clone(),
@@ -137,8 +152,8 @@ impl Gateway {
     pub fn run(mut self) -> io::Result<()> {
         loop {
             self.wait()?;
-            let open: usize = self.peers.values().map(Peer::connections).sum();
-            self.shared.room = self.connections_max - open;
+            let open: usize = self.peers.values().map(Peer::descriptors).sum();
+            self.shared.room = (self.connections_max + RESERVE).saturating_sub(open);
             let received = self.receive();
             self.exposed.work(&mut self.peers, &mut self.shared);
             self.peers.values_mut().for_each(|peer| peer.work(&mut self.shared));
@@ -161,8 +176,9 @@ impl Gateway {
                     }
                     Command::Expose(forwards) => self.exposed.set(forwards, &self.shared),
                     Command::Close(port) => {
-                        self.peers.values_mut().for_each(|peer| peer.listeners.close(port));
+                        self.peers.values_mut().for_each(|peer| peer.close(port));
                     }
+                    Command::ResolveWith(server) => self.shared.resolver = Some(server),
                     Command::Stop => return Ok(()),
                 }
             }
@@ -203,6 +219,9 @@ impl Gateway {
                 }
                 Token::Listeners(node) => {
                     self.peers.entry(node).and_modify(|peer| peer.listeners.is_readable = true);
+                }
+                Token::Dns(node) => {
+                    self.peers.entry(node).and_modify(|peer| peer.dns.is_readable = true);
                 }
                 Token::Exposed => self.exposed.listeners.is_readable = true,
                 Token::Connection(node, ports) => {

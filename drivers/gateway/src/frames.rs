@@ -4,7 +4,7 @@ use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::wire::{
     ArpOperation, ArpPacket, ArpRepr, ETHERNET_HEADER_LEN, EthernetAddress, EthernetFrame,
     EthernetProtocol, EthernetRepr, Icmpv4Packet, Icmpv4Repr, IpProtocol, Ipv4Packet, Ipv4Repr,
-    TcpPacket,
+    TcpPacket, TcpSeqNumber, UDP_HEADER_LEN, UdpPacket, UdpRepr,
 };
 
 use crate::Station;
@@ -21,15 +21,17 @@ pub(crate) struct Ports {
 
 /// What a frame contains.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Content {
+pub(crate) enum Content<'a> {
     Arp,
     EchoRequest,
     /// With its sequence number.
     EchoReply(u16),
+    Datagram(Ports, &'a [u8]),
     /// Its checksum is not verified yet.
     Segment {
         ports: Ports,
-        is_syn: bool,
+        /// Its sequence number, if it is intact and opens a connection.
+        syn: Option<TcpSeqNumber>,
         payload_bytes: usize,
     },
 }
@@ -44,7 +46,7 @@ pub(crate) fn is_arp(frame: &[u8]) -> bool {
 }
 
 /// The content of a frame between these stations; `None` for all other frames.
-pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Content> {
+pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Content<'_>> {
     let frame = EthernetFrame::new_checked(frame).ok()?;
     match frame.ethertype() {
         EthernetProtocol::Arp => {
@@ -57,19 +59,29 @@ pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Conte
         EthernetProtocol::Ipv4 => {
             let ip = Ipv4Packet::new_checked(frame.payload()).ok()?;
             let is_between = (ip.src_addr(), ip.dst_addr()) == (from.ip, to.ip);
-            is_between.then(|| classify_payload(ip.next_header(), ip.payload()))?
+            is_between.then(|| classify_payload(&ip))?
         }
         _ => None,
     }
 }
 
-fn classify_payload(protocol: IpProtocol, payload: &[u8]) -> Option<Content> {
-    match protocol {
+fn classify_payload<'a>(ip: &Ipv4Packet<&'a [u8]>) -> Option<Content<'a>> {
+    let (payload, from, to) = (ip.payload(), ip.src_addr().into(), ip.dst_addr().into());
+    match ip.next_header() {
+        IpProtocol::Udp => {
+            let udp =
+                UdpPacket::new_checked(payload).ok().filter(|it| it.verify_checksum(&from, &to))?;
+            Some(Content::Datagram(
+                Ports { gateway: udp.dst_port(), node: udp.src_port() },
+                udp.payload(),
+            ))
+        }
         IpProtocol::Tcp => {
             let tcp = TcpPacket::new_checked(payload).ok()?;
             Some(Content::Segment {
                 ports: Ports { gateway: tcp.dst_port(), node: tcp.src_port() },
-                is_syn: tcp.syn() && !tcp.ack(),
+                syn: (tcp.syn() && !tcp.ack() && tcp.verify_checksum(&from, &to))
+                    .then(|| tcp.seq_number()),
                 payload_bytes: tcp.payload().len(),
             })
         }
@@ -138,6 +150,24 @@ pub(crate) fn ping(sequence: u16, from: Station, to: Station) -> [u8; PADDED_BYT
     frame
 }
 
+/// A UDP datagram from the gateway.
+pub(crate) fn datagram(ports: Ports, content: &[u8], from: Station, to: Station) -> Vec<u8> {
+    let (payload_len, checksums) =
+        (UDP_HEADER_LEN + content.len(), ChecksumCapabilities::default());
+    let (src_addr, dst_addr) = (from.ip, to.ip);
+    let ip =
+        Ipv4Repr { src_addr, dst_addr, next_header: IpProtocol::Udp, payload_len, hop_limit: 64 };
+    let mut frame = empty(EthernetProtocol::Ipv4, from, to).to_vec();
+    frame.resize(ETHERNET_HEADER_LEN + ip.buffer_len() + payload_len, 0);
+    let mut packet = Ipv4Packet::new_unchecked(&mut frame[ETHERNET_HEADER_LEN..]);
+    ip.emit(&mut packet, &checksums);
+    let mut udp = UdpPacket::new_unchecked(packet.payload_mut());
+    let fill = |room: &mut [u8]| room.copy_from_slice(content);
+    let header = UdpRepr { src_port: ports.gateway, dst_port: ports.node };
+    header.emit(&mut udp, &src_addr.into(), &dst_addr.into(), content.len(), fill, &checksums);
+    frame
+}
+
 fn empty(ethertype: EthernetProtocol, from: Station, to: Station) -> [u8; PADDED_BYTES] {
     let mut frame = [0; PADDED_BYTES];
     let (src_addr, dst_addr) = (EthernetAddress(from.mac), EthernetAddress(to.mac));
@@ -172,8 +202,14 @@ mod tests {
         frame
     }
 
-    fn samples() -> [[u8; PADDED_BYTES]; 3] {
-        [arp(ArpOperation::Request, NODE, OWN), ping(7, NODE, OWN), segment()]
+    fn samples() -> [[u8; PADDED_BYTES]; 4] {
+        let udp = datagram(Ports { gateway: 1, node: 2 }, &[7; 18], NODE, OWN);
+        [
+            arp(ArpOperation::Request, NODE, OWN),
+            ping(7, NODE, OWN),
+            segment(),
+            udp.try_into().unwrap(),
+        ]
     }
 
     /// Otherwise nearly every change would be rejected before it is parsed.
@@ -182,6 +218,8 @@ mod tests {
         (ip.version() == 4).then(|| ip.fill_checksum())?;
         if ip.next_header() == IpProtocol::Icmp {
             Icmpv4Packet::new_checked(ip.payload_mut()).ok()?.fill_checksum();
+        } else if ip.next_header() == IpProtocol::Udp {
+            UdpPacket::new_checked(ip.payload_mut()).ok()?.set_checksum(0);
         } else {
             let mut tcp = TcpPacket::new_checked(ip.payload_mut()).ok()?;
             tcp.fill_checksum(&NODE.ip.into(), &OWN.ip.into());
@@ -192,8 +230,13 @@ mod tests {
     #[test]
     fn only_frames_between_the_two_stations_count() {
         assert!(matches!(
-            samples().map(|frame| classify(&frame, NODE, OWN).unwrap()),
-            [Content::Arp, Content::EchoRequest, Content::Segment { payload_bytes: 6, .. }]
+            samples().each_ref().map(|frame| classify(frame, NODE, OWN).unwrap()),
+            [
+                Content::Arp,
+                Content::EchoRequest,
+                Content::Segment { payload_bytes: 6, .. },
+                Content::Datagram(_, [7, ..])
+            ]
         ));
         for (from, to) in [(OWN, OWN), (NODE, NODE)] {
             assert!(samples().iter().all(|frame| classify(frame, from, to).is_none()));
@@ -208,7 +251,7 @@ mod tests {
 
         #[test]
         fn changed_frames_cause_no_panic(
-            sample in 0..3_usize,
+            sample in 0..4_usize,
             changes in vec((12..PADDED_BYTES, prop_oneof![0..16_u8, any::<u8>()]), 0..5),
             length in 0..3 * PADDED_BYTES,
         ) {

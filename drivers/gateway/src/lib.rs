@@ -2,7 +2,7 @@
 //!
 //! The gateway is a station on the cluster's network, with smoltcp as its TCP. It forwards ports of the host
 //! to a [`Node`] or to any of them, and lets nodes connect to the allowed ports of the host. Half-close,
-//! resets and back pressure pass through in both directions.
+//! resets and back pressure pass through in both directions. So does DNS over UDP.
 //!
 //! [`Gateway::run`] is one thread around one `epoll`, and visits only connections that have something to do.
 //! Other threads control it through a [`Handle`]. The network cannot tell a paused machine from a dead one,
@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod connection;
+mod dns;
 mod event_loop;
 mod exposed;
 mod frames;
@@ -25,6 +26,10 @@ use std::net::Ipv4Addr;
 pub use event_loop::{Gateway, Handle};
 pub use pacer::WINDOW_FRAMES;
 pub use uplink::Port;
+
+/// A [`Forward`] to this port of a node also carries UDP. Nodes send their own queries to this port of the
+/// gateway.
+pub const DNS_PORT: u16 = 53;
 
 /// The addresses of the gateway or of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use smoltcp::wire::TcpSeqNumber;
 use socket2::Socket;
 use vmm_sys_util::epoll::EventSet;
 
 use crate::connection::Connection;
+use crate::dns::Dns;
 use crate::frames::{self, Content, Ports};
 use crate::listeners::Listeners;
 use crate::pacer::Backoff;
@@ -19,6 +22,11 @@ use crate::{Node, Station};
 
 /// Further clients wait in the kernel's backlog, so those of a paused node use up no descriptors.
 const HANDSHAKES_MAX: usize = 64;
+/// Exposed ports are served first, and leave the rest to the node's own.
+const MOVABLE_MAX: usize = 48;
+/// The last descriptors are for ports of nodes with fewer clients than [`FEW`], so that operators get in.
+pub(crate) const RESERVE: usize = 16;
+const FEW: usize = 4;
 /// The gateway connects from the ports from this one up, in rotation.
 const FIRST_PORT: u16 = 1_024;
 /// Fewer than there are ports.
@@ -34,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) outbox: Outbox,
     /// The ports of the host to which nodes may connect.
     pub(crate) allowed: BTreeSet<u16>,
+    /// The DNS server for their queries.
+    pub(crate) resolver: Option<SocketAddr>,
     /// How many more connections the process has descriptors for.
     pub(crate) room: usize,
     /// When this iteration of the loop began.
@@ -44,6 +54,7 @@ pub(crate) struct Peer {
     id: u16,
     stack: Stack,
     pub(crate) listeners: Listeners,
+    pub(crate) dns: Dns,
     /// It has answered ARP, which a node does as soon as it accepts connections.
     is_up: bool,
     /// Set while the gateway waits for the node: for its boot, for room, or for the end of its silence.
@@ -71,6 +82,7 @@ impl Peer {
         Peer {
             id: node.id,
             stack: Stack::new(own, node.station, seed),
+            dns: Dns::new(&node),
             listeners: Listeners::new(Token::Listeners(node.id), node.forwards),
             is_up: false,
             probes: Some(Backoff::for_boot(shared.now)),
@@ -91,8 +103,14 @@ impl Peer {
         self.stack.node.mac
     }
 
-    pub(crate) fn connections(&self) -> usize {
-        self.connections.len()
+    pub(crate) fn descriptors(&self) -> usize {
+        self.connections.len() + self.dns.queries()
+    }
+
+    /// Closes a port of the host, if it leads to this node.
+    pub(crate) fn close(&mut self, host_port: u16) {
+        self.listeners.close(host_port);
+        self.dns.close(host_port);
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -101,7 +119,7 @@ impl Peer {
 
     /// Whether it is a good choice for a client that any node can serve.
     pub(crate) fn is_available(&self) -> bool {
-        self.is_up && !self.is_silent && self.has_room()
+        self.is_up && !self.is_silent && self.has_room() && self.movable.len() < MOVABLE_MAX
     }
 
     /// Connects a client that any node can serve.
@@ -125,10 +143,7 @@ impl Peer {
     pub(crate) fn take_stranded(&mut self, poller: &Poller) -> Option<(Socket, u16)> {
         let ports = self.is_silent.then(|| self.movable.pop_first())??;
         self.handshakes.remove(&ports);
-        let connection = self.connections.remove(&ports)?;
-        if let Some(due) = connection.timer {
-            self.timers.remove(&(due, ports));
-        }
+        let connection = self.remove(ports)?;
         let client = poller.remove(&connection.host).and_then(|()| connection.into_client());
         Some((client.ok()?, ports.node))
     }
@@ -165,27 +180,45 @@ impl Peer {
             Content::Arp => {
                 self.stack.receive_other(frame, &mut shared.outbox, now);
                 if !std::mem::replace(&mut self.is_up, true) {
+                    self.dns.open(&shared.poller);
                     self.listeners.open(&shared.poller, now);
                 }
             }
-            Content::Segment { ports, is_syn, payload_bytes } => {
+            Content::Datagram(ports, content) => {
+                let resolver = shared.resolver.filter(|_| shared.room > 0);
+                self.dns.handle_datagram(ports, content, resolver, &shared.poller, now);
+            }
+            Content::Segment { ports, syn, payload_bytes } => {
+                if let Some(syn) = syn
+                    && self.connections.get(&ports).is_some_and(|it| it.is_replaced_by(syn))
+                {
+                    self.remove(ports);
+                }
                 if let Some(connection) = self.connections.get_mut(&ports) {
                     let (stack, outbox) = (&mut self.stack, &mut shared.outbox);
                     connection.handle_segment(frame, payload_bytes, stack, outbox, now);
                     self.touched.insert(ports);
-                } else if !is_syn || self.connect_out(frame, ports, shared).is_err() {
+                } else if syn.is_none_or(|syn| self.connect_out(frame, syn, ports, shared).is_err())
+                {
                     self.stack.receive_other(frame, &mut shared.outbox, now);
                 }
             }
         }
     }
 
-    fn connect_out(&mut self, syn: &[u8], ports: Ports, shared: &mut Shared) -> io::Result<()> {
+    fn connect_out(
+        &mut self,
+        frame: &[u8],
+        syn: TcpSeqNumber,
+        ports: Ports,
+        shared: &mut Shared,
+    ) -> io::Result<()> {
         if !shared.allowed.contains(&ports.gateway) || self.outgoing >= OUTGOING_MAX {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let (stack, outbox) = (&mut self.stack, &mut shared.outbox);
-        let connection = Connection::outgoing(syn, ports.gateway, stack, outbox, shared.now)?;
+        let mut connection = Connection::outgoing(frame, ports.gateway, stack, outbox, shared.now)?;
+        connection.syn = Some(syn);
         self.add(ports, connection, shared)
     }
 
@@ -204,6 +237,7 @@ impl Peer {
         let now = shared.now;
         self.is_silent |= self.silent_at.take_if(|at| *at <= now).is_some();
         self.accept(shared);
+        self.dns.work(&mut self.stack, &mut shared.outbox, now);
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         self.touched.extend(expired.map(|(_, ports)| *ports));
         while let Some(ports) = self.touched.pop_first() {
@@ -235,7 +269,8 @@ impl Peer {
         }
         let timer = self.timers.first().map(|(due, _)| *due);
         let probe = self.probes.map(|probes| probes.due);
-        [timer, probe, self.silent_at, self.listeners.retry_at].into_iter().flatten().min()
+        let dns = self.dns.due(&self.stack);
+        [timer, probe, dns, self.silent_at, self.listeners.retry_at].into_iter().flatten().min()
     }
 
     fn probe(&mut self, shared: &mut Shared) {
@@ -289,13 +324,26 @@ impl Peer {
     }
 
     fn add(&mut self, ports: Ports, connection: Connection, shared: &mut Shared) -> io::Result<()> {
-        let advice = || io::Error::other("too many connections; raise 'ulimit -Hn'");
-        shared.room = shared.room.checked_sub(1).ok_or_else(advice)?;
+        let is_rare =
+            || self.connections.keys().filter(|it| it.node == ports.node).nth(FEW - 1).is_none();
+        if shared.room <= RESERVE && (shared.room == 0 || connection.is_outgoing || !is_rare()) {
+            return Err(io::Error::other("too many connections; raise 'ulimit -Hn'"));
+        }
+        shared.room -= 1;
         shared.poller.add(&connection.host, Token::Connection(self.id, ports))?;
         self.outgoing += usize::from(connection.is_outgoing);
         self.connections.insert(ports, connection);
         self.touched.insert(ports);
         Ok(())
+    }
+
+    fn remove(&mut self, ports: Ports) -> Option<Connection> {
+        let connection = self.connections.remove(&ports)?;
+        self.outgoing -= usize::from(connection.is_outgoing);
+        if let Some(due) = connection.timer {
+            self.timers.remove(&(due, ports));
+        }
+        Some(connection)
     }
 
     /// Moves the data of a connection, and then queues it, sets its timer or removes it.
@@ -309,8 +357,7 @@ impl Peer {
             self.movable.remove(&ports);
         }
         if connection.is_over() {
-            self.outgoing -= usize::from(connection.is_outgoing);
-            self.connections.remove(&ports);
+            self.remove(ports);
             return;
         }
         match connection.due(&mut self.stack, now) {

@@ -19,6 +19,7 @@ pub(crate) enum Token {
     Listeners(u16),
     Connection(u16, Ports),
     Exposed,
+    Dns(u16),
 }
 
 impl Token {
@@ -29,6 +30,7 @@ impl Token {
             Token::Listeners(node) => [2, node, 0, 0],
             Token::Connection(node, ports) => [3, node, ports.gateway, ports.node],
             Token::Exposed => [4, 0, 0, 0],
+            Token::Dns(node) => [5, node, 0, 0],
         };
         fields.into_iter().fold(0, |data, field| data << 16 | u64::from(field))
     }
@@ -39,6 +41,7 @@ impl Token {
             [1, ..] => Token::Uplink,
             [2, node, ..] => Token::Listeners(node),
             [3, id, gateway, node] => Token::Connection(id, Ports { gateway, node }),
+            [5, node, ..] => Token::Dns(node),
             _ => Token::Exposed,
         }
     }

@@ -104,10 +104,15 @@ impl Stack {
     pub(crate) fn handle_echo_reply(&mut self, sequence: u16, outbox: &mut Outbox) {
         self.pacer.handle_reply(sequence);
         while let Some(frame) = self.deferred.pop_front_if(|_| self.pacer.has_room()) {
-            outbox.push(&frame);
-            self.pacer.note_frame();
-            self.ping_if_due(outbox);
+            self.send(&frame, outbox);
         }
+    }
+
+    /// Sends a frame, for which the pacer must have room.
+    pub(crate) fn send(&mut self, frame: &[u8], outbox: &mut Outbox) {
+        outbox.push(frame);
+        self.pacer.note_frame();
+        self.ping_if_due(outbox);
     }
 
     fn ping_if_due(&mut self, outbox: &mut Outbox) {

@@ -148,3 +148,17 @@ fn a_port_of_a_node_can_be_closed() {
     assert_eq!(rig.connect().unwrap_err().kind(), ErrorKind::ConnectionRefused);
     pass(&client, &server);
 }
+
+#[test]
+fn a_crowd_at_one_port_leaves_descriptors_for_another() {
+    let (rig, entrance) = (Rig::new(), Entrance(bound()));
+    let _crowd: Vec<_> = (0..crate::rig::CONNECTIONS_MAX).map(|_| rig.pair()).collect();
+    let server = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    socket2::SockRef::from(&server).set_read_timeout(Some(TIMEOUT)).unwrap();
+    let node_port = server.local_addr().unwrap().port();
+    rig.far.allow([rig.server_port(), node_port].into());
+    rig.near.expose(vec![Forward { host_port: entrance.port(), node_port }]);
+    let few = [(); 4].map(|()| (entrance.connect().unwrap(), server.accept().unwrap().0));
+    few.iter().for_each(|(client, server)| pass(client, server));
+    assert_reset(entrance.connect());
+}

@@ -1,5 +1,7 @@
 //! The gateway between real sockets of the loopback interface.
 
+mod dns;
+mod ends;
 mod exposed;
 mod rig;
 
@@ -153,16 +155,27 @@ fn a_silent_node_gets_a_bounded_burst_and_keeps_its_connections() {
     pairs.iter().for_each(|(_, server)| expect(server, &data));
 }
 
-/// A copy of a segment from the node, with another window.
-fn with_window(frame: &[u8], window: u16) -> Option<Vec<u8>> {
+/// A copy of a segment from this station, if `change` returns true.
+fn changed(
+    frame: &[u8],
+    station: gateway::Station,
+    change: impl FnOnce(&mut TcpPacket<&mut [u8]>) -> bool,
+) -> Option<Vec<u8>> {
     let mut frame = frame.to_vec();
     let mut ip = Ipv4Packet::new_checked(&mut frame[ETHERNET_HEADER_LEN..]).ok()?;
     let (from, to) = (ip.src_addr(), ip.dst_addr());
-    (ip.next_header() == IpProtocol::Tcp && from == rig::FAR.ip).then_some(())?;
+    (ip.next_header() == IpProtocol::Tcp && from == station.ip).then_some(())?;
     let mut tcp = TcpPacket::new_unchecked(ip.payload_mut());
-    tcp.set_window_len(window);
-    tcp.fill_checksum(&from.into(), &to.into());
+    change(&mut tcp).then(|| tcp.fill_checksum(&from.into(), &to.into()))?;
     Some(frame)
+}
+
+/// A copy of a segment from the node, with another window.
+fn with_window(frame: &[u8], window: u16) -> Option<Vec<u8>> {
+    changed(frame, rig::FAR, |tcp| {
+        tcp.set_window_len(window);
+        true
+    })
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl Rig {
         server.listen(1_024).unwrap();
         server.set_read_timeout(Some(TIMEOUT)).unwrap();
         let filter: Arc<Mutex<Filter>> = Arc::new(Mutex::new(Box::new(|frame| vec![frame])));
-        let (near, far) = (start(NEAR), start(FAR));
+        let (near, far) = (start(NEAR, CONNECTIONS_MAX), start(FAR, 2 * CONNECTIONS_MAX));
         let rig = Rig { near, far, server: server.into(), reserved: bound(), filter };
         rig.plug();
         rig.attach();
@@ -115,8 +115,8 @@ pub fn bound() -> Socket {
     socket
 }
 
-fn start(station: Station) -> Handle {
-    let (gateway, handle) = Gateway::new(station, CONNECTIONS_MAX).unwrap();
+fn start(station: Station, connections_max: usize) -> Handle {
+    let (gateway, handle) = Gateway::new(station, connections_max).unwrap();
     thread::spawn(|| gateway.run().unwrap());
     handle
 }
