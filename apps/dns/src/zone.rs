@@ -25,7 +25,7 @@ const TARGETS_MAX: usize = 100;
 /// An instance that can take requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Target {
-    /// Where the client that asks reaches it.
+    /// Where the client that asks reaches it. With port 0, it has no SRV record.
     pub address: SocketAddrV4,
     /// Clients use the targets with the lowest number first …
     pub priority: u16,
@@ -80,7 +80,7 @@ fn answer(
         let ip = host.replace('-', ".").parse().ok();
         targets = Vec::from([*targets.iter().find(|it| Some(*it.address.ip()) == ip)?]);
     }
-    let targets = select(&targets, query.id);
+    let mut targets = select(&targets, query.id);
     if has_a && wants(A) {
         for (index, target) in targets.iter().enumerate() {
             if target.priority == targets[0].priority && is_first_of_host(&targets, index) {
@@ -88,6 +88,7 @@ fn answer(
             }
         }
     } else if has_srv && wants(SRV) {
+        targets.retain(|it| it.address.port() != 0);
         add_services(service, &targets, reply);
     }
     Some(())
@@ -158,9 +159,13 @@ pub(crate) mod tests {
             weight: 7,
         };
         match name {
-            "web" => {
-                Some(vec![target(9, 80, 1), target(1, 80, 0), target(2, 80, 0), target(2, 81, 0)])
-            }
+            "web" => Some(vec![
+                target(9, 80, 1),
+                target(8, 0, 1),
+                target(1, 80, 0),
+                target(2, 80, 0),
+                target(2, 81, 0),
+            ]),
             _ => Some(
                 (0..name.strip_prefix('n')?.parse().ok()?).map(|it| target(it, 80, 0)).collect(),
             ),

@@ -86,6 +86,11 @@ impl Connection {
         self.parser = Parser::new();
     }
 
+    /// Whether it will never take input again.
+    pub fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
     /// The next bytes to send, for a socket with `room` free bytes. Empty if there are none.
     ///
     /// At most `room` bytes are encoded, so the connection of a client that does not read holds no buffer.

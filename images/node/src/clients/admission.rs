@@ -117,7 +117,11 @@ impl Clients {
 
     /// What the node has run out of since the last call.
     pub(crate) fn poll_shortage(&mut self) -> Option<Shortage> {
-        self.shares.shortage.take()
+        let mut stacks = self.stacks.iter_mut();
+        self.shares
+            .shortage
+            .take()
+            .or_else(|| stacks.any(|(_, it)| it.take_refusal()).then_some(NO_CLIENTS))
     }
 
     /// How many more connections of services fit. They are smaller than others.

@@ -46,6 +46,10 @@ pub(super) fn serve(
     }
     if connection.is_finished(kv) {
         stack.close(id);
+    } else if connection.is_closing() {
+        // Its client may not read the last replies before it has sent the rest. Until then there is no work.
+        discard_input(stack, id);
+        stack.dismiss_news(id);
     }
     taken > 0
 }
@@ -58,9 +62,49 @@ pub(super) fn drain(
     kv: &mut KvService,
     now: Instant,
 ) {
+    discard_input(stack, id);
+    connection.receive_end(kv, now);
+    serve(stack, id, connection, kv, now);
+}
+
+fn discard_input(stack: &mut HostStack, id: ConnectionId) {
     while stack.readable(id) > 0 {
         stack.receive(id, <[u8]>::len);
     }
-    connection.receive_end(kv, now);
-    serve(stack, id, connection, kv, now);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::RESP_PORT;
+    use crate::tests::world::World;
+
+    #[test]
+    fn input_behind_the_last_command_holds_no_slot() {
+        let mut world = World::start();
+        for (last, reply) in [("QUIT\r\n", "+OK\r\n"), ("*x\r\n", "-ERR Protocol error")] {
+            for (count, bytes) in [(20, 10_000), (1, 3 << 20)] {
+                let clients = world.connect_many(RESP_PORT, count);
+                let replies = world.send_all(&clients, &(last.to_owned() + &"x".repeat(bytes)));
+                assert!(replies.iter().all(|it| it.starts_with(reply)), "{replies:?}");
+                clients.iter().for_each(|it| world.machine.close(*it));
+                assert_eq!(world.metric("coterie_connections"), 1);
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_may_send_all_its_input_before_it_reads_the_last_replies() {
+        let mut world = World::start();
+        world.redis(&format!("SET a {}", "v".repeat(20_000)));
+        let client = world.connect_many(RESP_PORT, 1)[0];
+        let input = "GET a\r\n".repeat(8) + "QUIT\r\n" + &"x".repeat(200_000);
+        let mut sent = 0;
+        for _ in 0..1_000 {
+            sent += world.machine.send(client, &input.as_bytes()[sent..]);
+            world.step();
+        }
+        assert_eq!(sent, input.len());
+        assert_eq!(world.send(client, "").matches('v').count(), 8 * 20_000);
+        assert!(world.is_closed(client));
+    }
 }

@@ -83,8 +83,12 @@ impl Demand {
 }
 
 /// A time in steps of 2^27 ns, about an eighth of a second. That keeps connections small, and lasts 18 years.
-fn tick(time: Instant) -> u32 {
+pub(super) fn tick(time: Instant) -> u32 {
     (time.since(Instant::ORIGIN).as_nanos() >> 27) as u32
+}
+
+pub(super) fn of_tick(tick: u32) -> Instant {
+    Instant::from_nanos(u64::from(tick) << 27)
 }
 
 impl Connection {
@@ -116,7 +120,7 @@ impl Connection {
 impl HostStack {
     /// The buffers of a new connection. While there are few connections, none has to change its buffers.
     pub(super) fn initial_buffers(&self) -> Buffers {
-        let is_quiet = self.accepting.len() < HANDSHAKES_MAX;
+        let is_quiet = self.unserved.len() < HANDSHAKES_MAX;
         if is_quiet && self.has_plenty() { Buffers::LARGE } else { Buffers::SMALL }
     }
 

@@ -13,6 +13,7 @@ use smoltcp::time::Duration;
 use smoltcp::wire::IpEndpoint;
 
 use super::buffers::{Buffers, Demand, SMALL_BYTES};
+use super::closing::{Ending, Linger};
 use super::transplant::Position;
 
 /// Approximate size of a connection's entries in the tables of the stack.
@@ -26,6 +27,8 @@ pub(super) const ACK_DELAY: Duration = Duration::from_millis(20);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// … and with others: there may be so many of these that their probes would keep the node busy.
 const KEEP_ALIVE_SMALL: Duration = Duration::from_secs(60);
+/// smoltcp probes a closed window instead, at intervals that grow to this.
+const WINDOW_PROBE_MAX: Duration = Duration::from_secs(60);
 /// A connection is closed when the peer does not respond for this many intervals.
 const PROBES: u32 = 3;
 /// A client that does not complete its handshake within this time is forgotten.
@@ -39,23 +42,12 @@ pub(super) type Key = (u16, IpEndpoint);
 /// Progress of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
-    /// A client has sent a SYN, at this time.
-    Accepting(Instant),
+    /// A client has sent a SYN, and is late from this [tick](super::buffers::tick) on.
+    Accepting(u32),
     /// This node has sent one.
     Connecting,
     /// Established, or closed after that.
     Open,
-}
-
-/// What becomes of unread data when both sides have closed a connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Remainder {
-    /// It is discarded.
-    Discard,
-    /// The user wants it …
-    Keep,
-    /// … and the connection only exists for it. Its socket's timers no longer run: they would discard it.
-    Kept,
 }
 
 impl Buffers {
@@ -85,9 +77,10 @@ pub(super) struct Connection {
     pub(super) due: Option<Instant>,
     /// Whether its user has more to send than the buffer has taken.
     pub(super) is_full: bool,
-    /// Whether it is forgotten without waiting for the peer to close its side.
-    pub(super) is_dismissed: bool,
-    pub(super) remainder: Remainder,
+    /// Whether it has begun its handshake again.
+    pub(super) has_restarted: bool,
+    pub(super) ending: Ending,
+    pub(super) linger: Linger,
     pub(super) buffers: Buffers,
     pub(super) demand: Demand,
     pub(super) position: Position,
@@ -108,8 +101,9 @@ impl Connection {
             is_queued: false,
             due: None,
             is_full: false,
-            is_dismissed: false,
-            remainder: Remainder::Discard,
+            has_restarted: false,
+            ending: Ending::Open,
+            linger: Linger::default(),
             buffers,
             demand: Demand::NONE,
             position: Position::default(),
@@ -142,34 +136,21 @@ impl Connection {
 
     /// Sets the timeout of an established connection.
     pub(super) fn watch_peer(&mut self) {
+        let is_paused = self.position.window == 0;
         let socket = self.socket_mut();
-        socket.set_timeout(socket.keep_alive().map(|interval| interval * PROBES));
-    }
-
-    /// Whether nothing follows. The TIME-WAIT state is cut short, because the memory is worth more.
-    pub(super) fn is_over(&self) -> bool {
-        match self.socket().state() {
-            State::Closed | State::TimeWait | State::Listen => true,
-            State::FinWait2 => self.is_dismissed,
-            _ => false,
-        }
-    }
-
-    /// Both sides have closed the connection. Returns whether it stays until its data is read.
-    pub(super) fn keep_remainder(&mut self) -> bool {
-        let stays = self.remainder != Remainder::Discard && self.socket().can_recv();
-        if stays {
-            self.remainder = Remainder::Kept;
-        }
-        stays
+        let interval = if is_paused { Some(WINDOW_PROBE_MAX) } else { socket.keep_alive() };
+        socket.set_timeout(interval.map(|interval| interval * PROBES));
     }
 
     /// Whether there is unread data or room for waiting output, or the end of the connection must be handled.
     pub(super) fn has_news(&self) -> bool {
         let socket = self.socket();
         // Once the user has closed its side too, the end is handled.
-        let is_ending = !socket.may_recv() && socket.state() != State::LastAck;
+        let is_ending = !socket.may_recv()
+            && !(self.ending != Ending::Open
+                && matches!(socket.state(), State::CloseWait | State::LastAck));
         self.phase == Phase::Open
+            && self.ending < Ending::Closed
             && (socket.can_recv() || is_ending || self.is_full && socket.can_send())
     }
 }

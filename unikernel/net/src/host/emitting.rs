@@ -4,7 +4,7 @@ use base::Instant;
 use smoltcp::socket::tcp::State;
 use smoltcp::time::Instant as SmolInstant;
 
-use super::connection::Remainder;
+use super::closing::Ending;
 use super::{ConnectionId, HostStack, Port, datagrams, smol_instant};
 use crate::packet;
 
@@ -39,7 +39,7 @@ impl HostStack {
     fn visit(&mut self, id: ConnectionId, now: Instant) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_queued = false;
-        if connection.remainder == Remainder::Kept {
+        if connection.ending == Ending::Kept {
             if !connection.keep_remainder() {
                 self.remove(id);
             }
@@ -61,11 +61,12 @@ impl HostStack {
         if connection.socket().state() == State::TimeWait && connection.keep_remainder() {
             return;
         }
-        if connection.is_over() {
+        let deadline = connection.deadline(now);
+        if connection.is_over() || deadline.is_some_and(|deadline| deadline <= now) {
             return self.remove(id);
         }
         let due = self.interface.poll_at(at, &connection.sockets).map(own_instant);
-        match due {
+        match deadline.filter(|deadline| due.is_none_or(|due| *deadline < due)).or(due) {
             Some(due) if due <= now => {
                 connection.is_queued = true;
                 port.queue.push_back(id);

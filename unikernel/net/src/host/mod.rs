@@ -13,6 +13,7 @@
 //! address.
 
 mod buffers;
+mod closing;
 mod connection;
 mod datagrams;
 mod emitting;
@@ -37,8 +38,9 @@ use crate::device::FrameDevice;
 use crate::packet;
 pub use buffers::LARGE_BUFFERS_BYTES;
 use buffers::{Buffers, Direction};
+use closing::Ending;
 pub use connection::CONNECTION_BYTES;
-use connection::{ACK_DELAY, Connection, Phase, Remainder};
+use connection::{ACK_DELAY, Connection, Phase};
 pub use datagrams::Datagram;
 use datagrams::Datagrams;
 use neighbours::Neighbours;
@@ -154,8 +156,8 @@ pub struct HostStack {
     now: Instant,
     /// The connections by their addresses.
     addresses: BTreeMap<connection::Key, ConnectionId>,
-    /// Clients whose handshake is not completed. Their IDs are in the order of their arrival.
-    accepting: BTreeSet<ConnectionId>,
+    /// Clients whose handshake is not completed, and dismissed ones, in the order of their arrival.
+    unserved: BTreeSet<ConnectionId>,
     /// When connections have to be visited. A timer may be earlier than necessary.
     timers: BTreeSet<(Instant, ConnectionId)>,
     /// Connections that wait for the MAC address of a neighbour.
@@ -167,6 +169,8 @@ pub struct HostStack {
     datagrams: Datagrams,
     events: VecDeque<Event>,
     counters: Counters,
+    /// Whether a connection has found no room since [`HostStack::take_refusal`].
+    has_refused: bool,
 }
 
 impl fmt::Debug for HostStack {
@@ -215,7 +219,7 @@ impl HostStack {
             next_candidate: ConnectionId(0),
             now,
             addresses: BTreeMap::new(),
-            accepting: BTreeSet::new(),
+            unserved: BTreeSet::new(),
             timers: BTreeSet::new(),
             unresolved: BTreeSet::new(),
             news: BTreeSet::new(),
@@ -224,6 +228,7 @@ impl HostStack {
             datagrams: Datagrams::default(),
             events: VecDeque::new(),
             counters: Counters::default(),
+            has_refused: false,
         }
     }
 
@@ -337,8 +342,9 @@ impl HostStack {
         // Otherwise a socket that is closed after this segment was reset.
         let has_all_data = matches!(connection.socket().state(), State::LastAck | State::TimeWait);
         let (at, queued) = (smol_instant(self.now), self.device.outgoing.len());
-        // The peer has filled the window, and waits to hear of the larger one.
-        connection.socket_mut().set_ack_delay((!has_grown).then_some(ACK_DELAY));
+        // The peer has filled the window, and waits to hear of the larger one; or no reply will follow.
+        let is_closing = connection.ending != Ending::Open;
+        connection.socket_mut().set_ack_delay((!has_grown && !is_closing).then_some(ACK_DELAY));
         let result =
             self.interface.poll_ingress_single(at, &mut self.device, &mut connection.sockets);
         if let Some(reply) = self.device.outgoing.get_mut(queued)
@@ -348,10 +354,14 @@ impl HostStack {
             // Otherwise it would push data or a window update out of the caller's queue.
             let port = &mut self.ports[connection.port];
             port.room = port.room.saturating_sub(1);
+            connection.restart_if_connecting(self.interface.context());
+        }
+        if is_closing {
+            connection.wind_down();
         }
         // It has nothing more to send, so it need not wait until its port has room.
         if connection.socket().state() == State::Closed
-            && connection.remainder != Remainder::Kept
+            && connection.ending != Ending::Kept
             && !(has_all_data && connection.keep_remainder())
         {
             self.remove(id);
@@ -367,7 +377,7 @@ impl HostStack {
         self.ports[connection.port].connections -= 1;
         self.news.remove(&id);
         self.unresolved.remove(&id);
-        self.accepting.remove(&id);
+        self.unserved.remove(&id);
         if let Some(due) = connection.due {
             self.timers.remove(&(due, id));
         }
@@ -386,7 +396,7 @@ impl HostStack {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let is_outgoing = connection.phase == Phase::Connecting;
         if connection.has_opened() {
-            self.accepting.remove(&id);
+            self.unserved.remove(&id);
             if is_outgoing {
                 self.events.push_back(Event::Connected(id));
             } else {

@@ -6,14 +6,19 @@ use core::net::SocketAddr;
 use core::ops::RangeInclusive;
 
 use base::{Duration, Instant};
-use smoltcp::wire::IpEndpoint;
+use smoltcp::iface::Context;
+use smoltcp::socket::tcp::State;
+use smoltcp::wire::{IpAddress, IpEndpoint};
 
+use super::buffers::tick;
 use super::connection::{Connection, Phase};
 use super::{ConnectionId, HostStack};
 use crate::packet;
 
 /// A client that does not complete its handshake for this long makes room for others when there are too many.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(1);
+/// With this many such clients, they make room at once for other ports and addresses.
+const FLOOD: usize = 16;
 /// The local ports of outgoing connections (RFC 6335, section 6).
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
 
@@ -35,13 +40,28 @@ pub(super) fn first_local_port(seed: u64) -> u16 {
     EPHEMERAL_PORTS.start() + (seed % count) as u16
 }
 
+impl Connection {
+    /// The socket has replied to a segment at once. After its SYN, that is a reset for a server that still had
+    /// an earlier connection from this port, usually in TIME-WAIT. The next SYN need not wait for a second.
+    pub(super) fn restart_if_connecting(&mut self, context: &mut Context) {
+        if self.socket().state() == State::SynSent
+            && !core::mem::replace(&mut self.has_restarted, true)
+        {
+            let (local, remote) = self.key;
+            self.socket_mut().abort();
+            // These addresses have worked before.
+            let _ = self.socket_mut().connect(context, remote, local);
+        }
+    }
+}
+
 impl HostStack {
     /// Opens a connection. [`super::Event::Connected`] follows, or [`super::Event::Closed`] if that fails.
     ///
     /// # Errors
     /// If there are too many connections, or the address is invalid.
     pub fn connect(&mut self, remote: SocketAddr) -> Result<ConnectionId, ConnectError> {
-        if self.connections.len() >= self.capacity.connections {
+        if !self.has_room_for((super::OUTGOING, remote.ip().into()), self.now) {
             return Err(ConnectError::TooMany);
         }
         let remote = IpEndpoint::from(remote);
@@ -101,31 +121,43 @@ impl HostStack {
             Some(port) => port,
             None => self.other_ports.contains(&segment.port).then_some(listening.len())?,
         };
-        if !segment.is_opening || !self.has_room_for_client(now) {
+        if !segment.is_opening || !self.has_room_for((segment.port, segment.remote.addr), now) {
             return None;
         }
-        let mut connection =
-            Connection::new(key, port, Phase::Accepting(now), self.initial_buffers());
+        let mut connection = Connection::new(
+            key,
+            port,
+            Phase::Accepting(tick(now + HANDSHAKE_TIME)),
+            self.initial_buffers(),
+        );
         connection.socket_mut().listen(segment.port).ok()?;
         let id = self.add(connection);
-        self.accepting.insert(id);
+        self.unserved.insert(id);
         Some(id)
     }
 
-    /// Whether there may be another client. If necessary, the oldest one that has not completed its handshake
-    /// in time is forgotten.
-    fn has_room_for_client(&mut self, now: Instant) -> bool {
-        if self.connections.len() < self.capacity.connections {
-            return true;
+    /// Whether there may be another connection of this port with this address. If necessary, the oldest client
+    /// that is not being served is forgotten.
+    fn has_room_for(&mut self, party: (u16, IpAddress), now: Instant) -> bool {
+        if self.connections.len() >= self.capacity.connections
+            && let Some(oldest) = self.unserved.first().copied()
+        {
+            let Connection { phase, key: (port, peer), .. } = *self.connections[&oldest];
+            let is_late = matches!(phase, Phase::Accepting(late) if tick(now) >= late);
+            if is_late || self.unserved.len() >= FLOOD && party != (port, peer.addr) {
+                self.remove(oldest);
+            }
         }
-        let Some(oldest) = self.accepting.first().copied() else { return false };
-        let phase = self.connections.get(&oldest).map(|connection| connection.phase);
-        let is_late =
-            matches!(phase, Some(Phase::Accepting(since)) if now.since(since) >= HANDSHAKE_TIME);
-        if is_late {
-            self.remove(oldest);
-        }
-        is_late && self.connections.len() < self.capacity.connections
+        let has_room = self.connections.len() < self.capacity.connections;
+        // While buffers are being taken back, clients only have to wait.
+        self.has_refused |= !has_room && self.buffer_bytes <= self.capacity.buffer_bytes;
+        has_room
+    }
+
+    /// Whether a connection has found no room since the last call.
+    #[inline]
+    pub fn take_refusal(&mut self) -> bool {
+        core::mem::take(&mut self.has_refused)
     }
 
     fn add(&mut self, mut connection: Connection) -> ConnectionId {

@@ -1,11 +1,11 @@
-//! Reading from, writing to and closing established connections.
+//! Reading from and writing to established connections.
 
 use core::net::SocketAddr;
 
 use smoltcp::socket::tcp::{Socket, State};
 
 use super::buffers::{Direction, SMALL_BYTES};
-use super::connection::{Connection, Remainder};
+use super::closing::Ending;
 use super::{ConnectionId, HostStack};
 
 impl HostStack {
@@ -63,7 +63,11 @@ impl HostStack {
         if bytes.is_empty() {
             return 0;
         }
-        let Some(mut connection) = self.connections.get_mut(&id) else { return 0 };
+        let Some(mut connection) =
+            self.connections.get_mut(&id).filter(|it| it.ending == Ending::Open)
+        else {
+            return 0;
+        };
         if connection.note_demand(Direction::Send, bytes.len(), self.now) {
             self.grow(id);
             connection = self.connections.get_mut(&id).expect("growing closes no connection");
@@ -97,48 +101,8 @@ impl HostStack {
         matches!(state, CloseWait | LastAck | Closing | TimeWait | Closed)
     }
 
-    /// Closes a connection after all queued data was acknowledged.
-    pub fn close(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.changing(id) {
-            connection.socket_mut().close();
-            self.note_news(id);
-        }
-    }
-
-    /// Like [`HostStack::close`], but the connection stays until all of the peer's data was read.
-    pub fn half_close(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.changing(id).filter(|it| it.remainder == Remainder::Discard)
-        {
-            connection.remainder = Remainder::Keep;
-            self.close(id);
-        }
-    }
-
-    /// Like [`HostStack::close`], but does not wait until the peer closes its side, too.
-    pub fn dismiss(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.changing(id) {
-            connection.is_dismissed = true;
-            connection.socket_mut().close();
-            self.note_news(id);
-        }
-    }
-
-    /// Resets a connection.
-    pub fn abort(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.changing(id) {
-            connection.remainder = Remainder::Discard;
-            connection.socket_mut().abort();
-        }
-    }
-
     #[inline(always)]
     fn socket(&self, id: ConnectionId) -> Option<&Socket<'static>> {
         self.connections.get(&id).map(|connection| connection.socket())
-    }
-
-    /// A connection that is about to be changed, and must be visited after that.
-    fn changing(&mut self, id: ConnectionId) -> Option<&mut Connection> {
-        self.activate(id);
-        self.connections.get_mut(&id).map(|connection| &mut **connection)
     }
 }

@@ -12,7 +12,7 @@ use smoltcp::socket::tcp::{Socket, State};
 use smoltcp::wire::{IpAddress, TcpControl, TcpPacket, TcpRepr, TcpSeqNumber};
 
 use super::buffers::Buffers;
-use super::connection::Connection;
+use super::connection::{Connection, Phase};
 use super::{ConnectionId, HostStack, smol_instant};
 use crate::packet::{self, Segment};
 
@@ -28,7 +28,7 @@ pub(super) struct Position {
     /// What is added to the socket's own sequence numbers.
     shift: i32,
     /// The peer's latest window in bytes, as far as a SYN can express it.
-    window: u16,
+    pub(super) window: u16,
     /// The options of the peer's SYN.
     segment_size: Option<u16>,
     window_scale: Option<u8>,
@@ -42,10 +42,15 @@ impl Connection {
         let socket = self.socket();
         let (state, room) = (socket.state(), socket.recv_capacity() - socket.recv_queue());
         let next = self.position.read + socket.recv_queue();
+        if segment.is_opening && self.phase == Phase::Open {
+            return self.challenge(frame, segment, next);
+        }
         let position = &mut self.position;
+        let was_paused = position.window == 0;
         if matches!(state, State::Listen | State::SynSent) {
             position.note_syn(frame, segment);
-        } else {
+        } else if TcpPacket::new_unchecked(&frame[segment.offset..]).seq_number() >= next {
+            // The socket ignores older segments, such as the peer's probes.
             let window = u32::from(segment.window) << position.window_scale.unwrap_or(0);
             position.window = u16::try_from(window).unwrap_or(u16::MAX);
         }
@@ -65,6 +70,21 @@ impl Connection {
         if tcp.fin() && tcp.seq_number() + segment.data_bytes > next + room {
             tcp.set_fin(false);
         }
+        if was_paused != (position.window == 0) && self.phase == Phase::Open {
+            self.watch_peer();
+        }
+    }
+
+    /// Turns a SYN into a keep-alive probe, because smoltcp would ignore it. A peer that has forgotten the
+    /// connection resets it when it gets the answer, and can then open a new one (RFC 5961, section 4).
+    #[cold]
+    fn challenge(&self, frame: &mut [u8], segment: &Segment, next: TcpSeqNumber) {
+        let end = self.position.written + usize::from(self.socket().state() == State::FinWait2);
+        let mut tcp = TcpPacket::new_unchecked(&mut frame[segment.offset..]);
+        tcp.clear_flags();
+        tcp.set_ack(true);
+        tcp.set_ack_number(TcpSeqNumber(end.0.wrapping_sub(self.position.shift)));
+        tcp.set_seq_number(next - (segment.data_bytes + 1));
     }
 
     /// Translates a segment of the socket for the peer.

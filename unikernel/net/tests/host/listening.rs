@@ -71,3 +71,15 @@ fn clients_that_complete_no_handshake_make_room_for_others() {
     }
     assert_eq!(world.accepted.len(), 11);
 }
+
+#[test]
+fn a_flood_of_handshakes_locks_no_other_port_out() {
+    let mut world = World::new(512);
+    world.connect_and_echo(50_000, 100);
+    silent_clients(&mut world, 2 * Capacity::INITIAL.connections as u16);
+    world.connect_to((NODE.into(), 80), 50_001);
+    world.steps(20);
+    assert_eq!(world.accepted.len(), 2);
+    world.stack.connect(([10, 0, 2, 2], 8080).into()).unwrap();
+    assert_eq!(world.stack.usage().connections, Capacity::INITIAL.connections);
+}

@@ -1,6 +1,8 @@
 //! The TCP/IP stack with a plain smoltcp client, over a wire in memory.
 
 mod buffers;
+mod datagrams;
+mod ends;
 mod half_close;
 mod listening;
 mod outgoing;
