@@ -5,7 +5,7 @@ use smoltcp::socket::tcp::State;
 use smoltcp::time::Instant as SmolInstant;
 
 use super::closing::Ending;
-use super::{ConnectionId, HostStack, Port, datagrams, smol_instant};
+use super::{ConnectionId, HostStack, OUTGOING, Port, datagrams, smol_instant};
 use crate::packet;
 
 /// Further visits per port and call, for connections that have more than one frame to send.
@@ -31,6 +31,20 @@ impl HostStack {
                     datagrams::TURN => drop(self.emit_datagram(now)),
                     _ => self.visit(id, now),
                 }
+            }
+        }
+    }
+
+    /// Takes the queued segments from this one on out of the room of their ports. Otherwise many resets or
+    /// answers to probes would push data out of the caller's queue.
+    #[inline(never)]
+    pub(super) fn charge_replies(&mut self, first: usize) {
+        for segment in
+            self.device.outgoing.range(first..).filter_map(|it| packet::tcp_segment(&it.frame))
+        {
+            let is_sender = |it: &&mut Port| [segment.remote.port, OUTGOING].contains(&it.number);
+            if let Some(port) = self.ports.iter_mut().find(is_sender) {
+                port.room = port.room.saturating_sub(1);
             }
         }
     }
