@@ -53,8 +53,9 @@ pub(crate) struct Shared {
 pub(crate) struct Peer {
     id: u16,
     stack: Stack,
-    pub(crate) listeners: Listeners,
+    /// Dropped first, so that its port is free when the TCP ports are.
     pub(crate) dns: Dns,
+    pub(crate) listeners: Listeners,
     /// It has answered ARP, which a node does as soon as it accepts connections.
     is_up: bool,
     /// Set while the gateway waits for the node: for its boot, for room, or for the end of its silence.

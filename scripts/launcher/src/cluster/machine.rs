@@ -83,6 +83,7 @@ pub fn command(
     let launched_ms = clock::since_1970().as_millis();
     let settings = settings(description, node, format, contact);
     let settings = super::token::urls(description, &settings) + &settings;
+    let settings = super::resolver::setting(description, &settings) + &settings;
     for words in [
         board(description),
         serial_port(node, &serial_log(node)),

@@ -33,6 +33,7 @@ mod ports;
 pub mod process;
 pub mod qmp;
 pub mod removal;
+mod resolver;
 mod serial_log;
 mod socket;
 mod starts;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use super::state::{Description, Folder, HTTP_OFFSET, MESH_OFFSET, required_forwards};
+use super::state::{Description, Folder, HTTP_OFFSET, required_forwards};
 use super::{mesh, state_dir};
 use crate::{clock, script};
 
@@ -14,7 +14,7 @@ const FIRST: u16 = 7_100;
 const STEP: u16 = 100;
 const BLOCKS: u16 = 9;
 /// Further port bases, above all ports of those.
-const SPARE: std::ops::Range<u16> = 10_100..11_000;
+const SPARE: std::ops::Range<u16> = 11_100..12_000;
 /// A machine that was just stopped may hold its ports a little longer.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -84,7 +84,7 @@ pub(super) fn choose_within(nodes: u16, within: Duration) -> anyhow::Result<u16>
     let mut fallback = None;
     for base in free_blocks(&reserved).filter(is_usable) {
         let is_shared = reserved.iter().any(|taken| overlap_in_mesh(base, *taken));
-        if !is_shared && (1..=nodes).all(|node| mesh::port::is_free(base, node)) {
+        if !is_shared && (1..=nodes).all(|node| mesh::port::MESH.is_free(base, node)) {
             return Ok(base);
         }
         fallback.get_or_insert(base);
@@ -122,9 +122,9 @@ fn overlap(one: u16, other: u16) -> bool {
     distance < STEP || distance.abs_diff(HTTP_OFFSET) < STEP
 }
 
-/// Whether the mesh ports of one of them are the Redis ports of the other.
+/// Whether the mesh or DNS ports of one of them are the Redis ports of the other.
 fn overlap_in_mesh(one: u16, other: u16) -> bool {
-    one.abs_diff(other).abs_diff(MESH_OFFSET) < STEP
+    mesh::port::ALL.iter().any(|kind| one.abs_diff(other).abs_diff(kind.offset) < STEP)
 }
 
 #[cfg(test)]

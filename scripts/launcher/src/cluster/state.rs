@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -137,7 +138,7 @@ pub struct Description {
     pub memory_mib: u32,
     /// Disk per node, in MiB.
     pub disk_mib: u32,
-    /// Node N listens on this port + N (RESP), + 1000 + N (HTTP) and + 2000 + N (mesh).
+    /// Node N listens on this port + N (RESP), + 1000 + N (HTTP), + 2000 + N (mesh) and + 3000 + N (DNS).
     pub port_base: u16,
     /// The image that they boot.
     pub image: PathBuf,
@@ -164,6 +165,8 @@ pub struct Description {
     pub trace: Option<String>,
     /// The URL of their collector, as they see it.
     pub otlp: Option<String>,
+    /// Their DNS server as the host sees it, unless they use the host's resolver.
+    pub dns: Option<SocketAddrV4>,
     /// Additional kernel parameters.
     #[serde(default)]
     pub append: String,
@@ -180,8 +183,6 @@ fn ring_size_default() -> u16 {
 
 /// The distance between the RESP and HTTP ports of a node.
 pub(super) const HTTP_OFFSET: u16 = 1_000;
-/// The same for its mesh port.
-pub(super) const MESH_OFFSET: u16 = 2_000;
 
 /// The ports without which a node does not start: the distance from the node's first host port, and the port
 /// inside the machine.
@@ -196,7 +197,8 @@ pub(super) fn required_forwards(base: u16, node: u16) -> impl Iterator<Item = Fo
 impl Description {
     /// The ports of the host that lead to a node. The cluster's folder must be the working directory.
     pub fn forwards(&self, node: u16) -> impl Iterator<Item = Forward> + use<> {
-        required_forwards(self.port_base, node).chain(mesh::port::forward(self, node))
+        let optional = mesh::port::ALL.map(|kind| kind.forward(self, node));
+        required_forwards(self.port_base, node).chain(optional.into_iter().flatten())
     }
 
     /// Whether this is the port of one of its nodes for Redis or HTTP.
@@ -222,7 +224,7 @@ impl Description {
 
     /// The port of a node's proxy, unless another program has it.
     pub fn mesh_port(&self, node: u16) -> u16 {
-        mesh::port::wanted(self.port_base, node)
+        mesh::port::MESH.wanted(self.port_base, node)
     }
 
     /// The numbers of all nodes.
@@ -411,6 +413,7 @@ impl Description {
             counts_instructions: false,
             trace: None,
             otlp: None,
+            dns: None,
             append: String::new(),
             http: Default::default(),
             disk_dir: None,

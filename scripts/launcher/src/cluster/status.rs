@@ -7,9 +7,10 @@ use std::time::Duration;
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+use super::mesh::port::{DNS, MESH};
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, disks, machine, mesh, paused};
+use super::{client, disks, machine, paused};
 
 /// The status of a node.
 #[derive(Clone, Debug)]
@@ -175,16 +176,13 @@ pub fn node_to_json(description: &Description, status: &NodeStatus) -> Value {
         "pid": status.pid.map(Pid::as_raw),
         "resp": format!("127.0.0.1:{}", description.resp_port(status.node)),
         "http": format!("127.0.0.1:{}", description.http_port(status.node)),
-        "mesh": mesh_address(description, status.node),
+        "mesh": MESH.address(description, status.node),
+        "dns": DNS.address(description, status.node),
         "reason": status.reason,
         "health": status.health.name,
         "health_reason": status.health.reason,
         "raft": status.raft,
     })
-}
-
-fn mesh_address(description: &Description, node: u16) -> Option<String> {
-    mesh::port::forward(description, node).map(|forward| format!("127.0.0.1:{}", forward.host_port))
 }
 
 /// The leader in the highest term that any node knows.
@@ -197,7 +195,7 @@ pub fn leader(nodes: &[NodeStatus]) -> Option<u16> {
 /// The status as a table.
 pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     let mut rows = vec![
-        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH", "HEALTH"]
+        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH", "DNS", "HEALTH"]
             .map(String::from),
     ];
     for status in nodes {
@@ -218,13 +216,22 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             of("commit_index"),
             format!("127.0.0.1:{}", description.resp_port(status.node)),
             format!("127.0.0.1:{}", description.http_port(status.node)),
-            mesh_address(description, status.node).unwrap_or_else(|| "-".into()),
+            MESH.address(description, status.node).unwrap_or_else(|| "-".into()),
+            DNS.address(description, status.node).unwrap_or_else(|| "-".into()),
             if status.health.name == "stopped" { "-".into() } else { status.health.name.clone() },
         ]);
     }
     let unwell = nodes.iter().filter(|status| status.health.reason.is_some());
     let reasons = unwell.map(|status| status.health.sentence(status.node) + "\n");
-    align(&rows) + &reasons.collect::<String>() + &clock_warning(nodes).unwrap_or_default()
+    align(&rows)
+        + &reasons.chain(nodes.iter().filter_map(warnings)).collect::<String>()
+        + &clock_warning(nodes).unwrap_or_default()
+}
+
+/// What a node has run out of lately, as lines.
+fn warnings(status: &NodeStatus) -> Option<String> {
+    let texts = status.raft.as_ref()?["warnings"].as_str()?.split(" | ");
+    Some(texts.map(|text| format!("warning: node {}: {text}\n", status.node)).collect())
 }
 
 /// What the leader says about wall clocks that disagree, as a line.
@@ -245,4 +252,21 @@ pub(super) fn align(rows: &[impl AsRef<[String]>]) -> String {
         cells.join("  ").trim_end().to_string() + "\n"
     };
     rows.iter().map(|row| line(row.as_ref())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_follow_the_table() {
+        let raft = json!({ "health": "healthy", "warnings": "a is full | b is full" });
+        let (health, raft) = (Health::of_raft(&raft), Some(raft));
+        let status =
+            NodeStatus { node: 1, state: "running", pid: None, reason: None, raft, health };
+        let table = to_table(&Description::example("a"), &[status]);
+        let end =
+            "127.0.0.1:10101  healthy\nwarning: node 1: a is full\nwarning: node 1: b is full\n";
+        assert!(table.ends_with(end), "{table}");
+    }
 }

@@ -68,6 +68,9 @@ pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
     if let Some(known) = known {
         change_stopped(&folder, known, &description, running.is_empty())?;
     }
+    if description.dns.is_some() && !description.has_gateway() {
+        eprintln!("warning: without the gateway, nodes do not reach the server of --dns");
+    }
     mesh::warn_of_busy_ports(&description);
     note_other_image(&description);
     let has_new_options = folder.load()?.as_ref() != Some(&description);
@@ -141,6 +144,10 @@ fn change_stopped(
         (known.port_base, known.clients) = (new.port_base, new.clients);
         (known.otlp, known.allowed_ports) = (new.otlp.clone(), new.allowed_ports.clone());
         folder.save(&known)?;
+    }
+    if known.dns != new.dns {
+        known.dns = new.dns;
+        super::allowed::apply(folder, &known)?;
     }
     if grows { enlarge_disks(folder, known, new.disk_mib) } else { Ok(()) }
 }
@@ -228,6 +235,7 @@ pub(super) fn reconfigure(
     Ok(Description {
         http: options.http.unwrap_or(known.http).check(&image)?,
         clients: options.clients.unwrap_or(known.clients),
+        dns: options.dns.map_or(known.dns, |server| server.0),
         image,
         machine,
         accel,
@@ -303,6 +311,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         counts_instructions: false,
         trace: None,
         otlp: None,
+        dns: options.dns.and_then(|server| server.0),
         append: options.append.clone().unwrap_or_default(),
         disk_dir: options.disk_dir.clone(),
     };

@@ -102,6 +102,7 @@ impl Plan {
                 .client_net
                 .map(|net| format!("coterie.outside={}", net.with(address))),
         );
+        own.extend(self.cluster.dns.map(|server| format!("coterie.dns={server}")));
         let append = merged(&append::of_node(&self.cluster.append, id), &host, own);
         let contact = self.cluster.node_numbers().find(|other| *other != id);
         // Disks are formatted here, so that no start can ever mistake a lost disk for a new one.
@@ -247,6 +248,11 @@ fn check(cluster: &Description, layout: &Layout) -> anyhow::Result<()> {
         !collector.is_some_and(|collector| collector.is_on_host()),
         "exported nodes cannot reach a collector on 127.0.0.1; use --otlp off, or the address that a host \
          has on their network: --otlp http://10.77.0.254:4318 is the first host"
+    );
+    ensure!(
+        !cluster.dns.is_some_and(|server| server.ip().is_loopback()),
+        "exported nodes cannot reach a DNS server on 127.0.0.1; give --dns an address that they reach, or \
+         use --dns host for none"
     );
     let disk_dir = cluster.disk_dir.as_ref().map_or(Some(""), |folder| folder.to_str());
     ensure!(

@@ -52,7 +52,8 @@ pub fn unexpose(folder: Folder, port: u16) -> anyhow::Result<()> {
 fn check_port(port: u16, clusters: &[(Folder, Description)]) -> anyhow::Result<()> {
     for (folder, other) in clusters {
         anyhow::ensure!(
-            !other.requires_port(port) && port::node_at(other, port).is_none(),
+            !other.requires_port(port)
+                && port::ALL.iter().all(|it| it.node_at(other, port).is_none()),
             "port {port} belongs to a node of cluster '{}'; choose another one",
             folder.name()
         );

@@ -2,6 +2,7 @@
 //! gets its events from threads that each block on a socket.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,7 +17,7 @@ use super::{LOG, Reload, Reply, SOCKET, monitor, receive, send};
 use crate::clock;
 use crate::cluster::network::{self, switch};
 use crate::cluster::state::{Description, Folder};
-use crate::cluster::{disks, machine, mesh, paused, process, serial_log, socket};
+use crate::cluster::{disks, machine, paused, process, resolver, serial_log, socket};
 
 /// A frozen machine must not hold up the supervisor. It is tried again at the next check.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -26,8 +27,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How often, and for how long, it looks for a machine that a command has announced.
 const STARTING_CHECK_EVERY: Duration = Duration::from_millis(4);
 const START_TIMEOUT: Duration = Duration::from_secs(5);
-/// Descriptors that clients cannot use up: three for each of 64 nodes, and some for commands and logs.
-const RESERVED_FILES: usize = 256;
+/// Descriptors that clients cannot use up: six for each of 64 nodes, and some for commands and logs.
+const RESERVED_FILES: usize = 448;
 
 enum Event {
     Reload(Reload, UnixStream),
@@ -53,7 +54,8 @@ pub fn main() -> anyhow::Result<ExitCode> {
         machines: BTreeSet::new(),
         unplugged: BTreeSet::new(),
         starting: BTreeMap::new(),
-        mesh_ports: BTreeMap::new(),
+        open_ports: BTreeMap::new(),
+        host_resolver: resolver::serve().context("cannot open a UDP port")?,
         has_network: false,
     };
     // A supervisor that was killed leaves its socket behind.
@@ -92,8 +94,10 @@ struct Supervisor {
     unplugged: BTreeSet<u16>,
     /// Machines that were announced, and until when they are expected.
     starting: BTreeMap<u16, Instant>,
-    /// The mesh ports that the gateway has open, by node.
-    mesh_ports: BTreeMap<u16, u16>,
+    /// The ports that the gateway has open, by node.
+    open_ports: BTreeMap<u16, Vec<Forward>>,
+    /// The DNS server for nodes, unless the description names another.
+    host_resolver: SocketAddr,
     has_network: bool,
 }
 
@@ -111,7 +115,7 @@ impl Supervisor {
             if check_at <= now {
                 check_at = now + CHECK_EVERY;
                 self.find_machines(self.description.node_numbers());
-                self.close_lost_mesh_ports();
+                self.close_lost_ports();
                 serial_log::limit_all(self.description.node_numbers());
                 serial_log::limit_file(Path::new(LOG));
                 serial_log::limit_file(Path::new(switch::LOG));
@@ -140,7 +144,7 @@ impl Supervisor {
             Event::Ended(node) => {
                 self.gateway.detach(node);
                 self.machines.remove(&node);
-                self.mesh_ports.remove(&node);
+                self.open_ports.remove(&node);
                 self.unplugged.remove(&node);
             }
             Event::SwitchEnded => {
@@ -155,6 +159,7 @@ impl Supervisor {
     fn reload(&mut self) -> anyhow::Result<()> {
         self.description = load()?;
         self.gateway.allow(self.description.allowed_ports.clone());
+        self.gateway.resolve_with(self.description.dns.map_or(self.host_resolver, Into::into));
         if self.description.has_gateway() {
             let exposed = self.description.exposed.iter();
             let forwards =
@@ -209,20 +214,20 @@ impl Supervisor {
 
     fn attach(&mut self, id: u16) {
         if let Some(station) = network::station(id).filter(|_| self.description.has_gateway()) {
-            let mesh = mesh::port::forward(&self.description, id);
-            self.mesh_ports.extend(mesh.map(|forward| (id, forward.host_port)));
-            let forwards = self.description.forwards(id).collect();
+            let forwards: Vec<_> = self.description.forwards(id).collect();
+            self.open_ports.insert(id, forwards.clone());
             self.gateway.attach(gateway::Node { id, station, forwards });
         }
     }
 
-    /// Closes the mesh ports that other clusters have asked for.
-    fn close_lost_mesh_ports(&mut self) {
-        let is_lost =
-            |node: &u16, _: &mut u16| mesh::port::forward(&self.description, *node).is_none();
-        for (node, port) in self.mesh_ports.extract_if(.., is_lost) {
-            log::info!("node {node} gives up its mesh port {port}, which another cluster needs");
-            self.gateway.close(port);
+    /// Closes the optional ports that other clusters have asked for.
+    fn close_lost_ports(&mut self) {
+        for (node, open) in &mut self.open_ports {
+            let kept: Vec<_> = self.description.forwards(*node).collect();
+            for Forward { host_port, .. } in open.extract_if(.., |it| !kept.contains(it)) {
+                log::info!("node {node} gives up port {host_port}, which another cluster needs");
+                self.gateway.close(host_port);
+            }
         }
     }
 

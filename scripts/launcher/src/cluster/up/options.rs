@@ -11,7 +11,7 @@ use super::{DISK_MIB_MIN, NODES_MAX};
 use crate::arguments::{absolute_path, amount};
 use crate::cluster::export;
 use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
-use crate::cluster::{config, token, tracing};
+use crate::cluster::{config, resolver, token, tracing};
 
 /// The options of `up`, from the command line or a file. Those that are not set have defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, clap::Args)]
@@ -84,6 +84,9 @@ pub struct Options {
     #[arg(long, value_name = "URL", value_parser = |text: &str| tracing::check_collector(text.into()))]
     #[serde(deserialize_with = "config::collector")]
     pub otlp: Option<String>,
+    /// DNS server for the names of instances, such as 127.0.0.1:8600; or host (default) for the host's resolver
+    #[arg(long, value_name = "ADDRESS")]
+    pub dns: Option<resolver::Server>,
     /// open (default): only changes from a browser need the token; token: all HTTP requests do, except for
     /// the health pages
     #[arg(long, value_name = "NAME")]
@@ -132,6 +135,7 @@ impl Options {
             is_packed: self.is_packed.or(others.is_packed),
             trace: self.trace.or(others.trace),
             otlp: self.otlp.or(others.otlp),
+            dns: self.dns.or(others.dns),
             http: self.http.or(others.http),
             append: self.append.or(others.append),
             export: self.export.or(others.export),
@@ -163,7 +167,7 @@ pub(in crate::cluster) fn check_disk(mib: u32) -> Result<u32, String> {
     within(mib, DISK_MIB_MIN..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 
-/// Checks the port base: no well-known ports, and room above for the HTTP and mesh ports.
+/// Checks the port base: no well-known ports, and room above for the HTTP, mesh and DNS ports.
 pub(in crate::cluster) fn check_port_base(base: u16) -> Result<u16, String> {
     within(base, 1_024..=59_999, || "the port base must be 1024 to 59999".into())
 }
