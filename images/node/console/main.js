@@ -54,6 +54,7 @@ function draw() {
   patch(element("main"), [
     h("div.heading", {}, h("h1", { tabindex: -1 }, title), isReady && picker(view === "shell")),
     h("div", { role: "status" }, isReady ? notice() : startProblem && h("p.notice.bad", {}, startProblem)),
+    h("div", { "aria-live": "polite" }, isReady && warnings()),
     tokenPanel(),
     isReady &&
       h("div.view", { key: view, class: `${view}${isOffline(source()) ? " stale" : ""}` }, content()),
@@ -132,6 +133,12 @@ function notice() {
   };
   const link = h("a", { href: `${urlOf(node)}/`, onclick }, `Open the console of node ${node}`);
   return h("p.notice", {}, `Node ${home} does not answer, so this page now reads from node ${node}. `, link);
+}
+
+/** What the source has run out of lately. The overview shows that for the other nodes. */
+function warnings() {
+  const texts = statusOf(source())?.warnings?.split(" | ") ?? [];
+  return texts.map((text) => h("p.notice", {}, `Node ${source()}: ${text}`));
 }
 
 /** Takes the token out of the address, where others could see it and the history would keep it. */

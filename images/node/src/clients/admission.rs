@@ -15,6 +15,7 @@ use service::{Definition, Room, StreamNews};
 
 use super::http::HttpClient;
 use super::{Client, Clients, ConnectionKey, HTTP_PORT, RESP_PORT, stack_mut};
+use crate::memory::ConnectionBudget;
 use crate::memory::connections::{CLIENTS_PER_OUTGOING, EXTRA_OUTGOING, FRONT_BYTES, bytes_of};
 use crate::services::SERVICES;
 
@@ -124,11 +125,16 @@ impl Clients {
             .or_else(|| stacks.any(|(_, it)| it.take_refusal()).then_some(NO_CLIENTS))
     }
 
+    /// The budget for all connections, given the kinds of the current ones.
+    fn total_budget(&self) -> ConnectionBudget {
+        let budget = self.budget.with_savings(self.of_services());
+        let clients = budget.clients + EXTRA_OUTGOING.min(self.outgoing);
+        ConnectionBudget { clients: clients.max(self.connections.len()), ..budget }
+    }
+
     /// How many more connections of services fit. They are smaller than others.
     fn memory_room(&self) -> usize {
-        let budget = self.budget.with_savings(self.of_services());
-        let free = (budget.clients + EXTRA_OUTGOING.min(self.outgoing))
-            .saturating_sub(self.connections.len());
+        let free = self.total_budget().clients - self.connections.len();
         free + free / CLIENTS_PER_OUTGOING
     }
 
@@ -148,9 +154,7 @@ impl Clients {
     /// Allows each stack what the others leave.
     pub(super) fn share_capacity(&mut self) {
         let usage = self.usage();
-        let mut budget = self.budget.with_savings(self.of_services());
-        budget.clients = budget.clients.max(self.connections.len());
-        let all = budget.capacity(usage);
+        let all = self.total_budget().capacity(usage);
         for (_, stack) in &mut self.stacks {
             let own = stack.usage();
             stack.set_capacity(Capacity {
@@ -283,14 +287,20 @@ mod tests {
         let mut world = World::start();
         let admin = world.connect();
         let service = r#"{"connect_timeout_ms":30000,"check":{"enabled":false}}"#;
-        for (path, body) in [("a", service), ("a/instances/a", r#"{"address":"10.77.0.2:4318"}"#)] {
-            let head = format!("PUT /v1/mesh/services/{path} HTTP/1.1\r\nHost: node\r\n");
-            let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
-            assert_eq!(statuses(&world.send(admin, &request)), ["200"]);
+        let instance = r#"{"address":"10.77.0.2:4318"}"#;
+        let mut clients = Vec::new();
+        // One service gets only its share.
+        for (name, count) in [("a", 700), ("b", 100), ("c", 50), ("d", 25), ("e", 25)] {
+            for (path, body) in [("", service), ("/instances/a", instance)] {
+                let head = format!("PUT /v1/mesh/services/{name}{path} HTTP/1.1\r\nHost: node\r\n");
+                let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+                assert_eq!(statuses(&world.send(admin, &request)), ["200"]);
+            }
+            let more = world.connect_many(mesh::MESH_PORT, count);
+            world.send_all(&more, &format!("CONNECT {name}:1 HTTP/1.1\r\nHost: {name}\r\n\r\n"));
+            clients.extend(more);
         }
         world.machine.abort(admin);
-        let mut clients = world.connect_many(mesh::MESH_PORT, 900);
-        world.send_all(&clients, "CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n");
         world.pass_ms(1_000);
         assert_eq!(world.metric("coterie_connections_outgoing"), 768);
         clients.extend(world.connect_many(mesh::MESH_PORT, CLIENTS - 900));

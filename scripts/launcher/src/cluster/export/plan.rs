@@ -75,6 +75,8 @@ impl Plan {
         let mut common = vec![format!("coterie.mtu={mtu}")];
         let urls = layout.options.client_net.filter(|_| knows("coterie.urls"));
         common.extend(urls.map(|net| format!("coterie.urls={}", net.urls())));
+        let dns = cluster.dns.filter(|_| knows("coterie.dns"));
+        common.extend(dns.map(|server| format!("coterie.dns={server}")));
         if layout.is_upgraded && knows(HOLD_KEY) {
             common.push(format!("{HOLD_KEY}=hold"));
         }
@@ -102,7 +104,6 @@ impl Plan {
                 .client_net
                 .map(|net| format!("coterie.outside={}", net.with(address))),
         );
-        own.extend(self.cluster.dns.map(|server| format!("coterie.dns={server}")));
         let append = merged(&append::of_node(&self.cluster.append, id), &host, own);
         let contact = self.cluster.node_numbers().find(|other| *other != id);
         // Disks are formatted here, so that no start can ever mistake a lost disk for a new one.
