@@ -33,8 +33,10 @@ const WORK_MIN: Duration = Duration::from_millis(4);
 /// The machine may have been paused meanwhile.
 const REST_MAX: Duration = Duration::from_millis(50);
 
-const NO_ROOM: &str = "telemetry of applications is refused for lack of room; see 'trace export', send to more nodes, or add memory";
-const NO_COLLECTOR: &str = "telemetry of applications is refused because the collector does not take it; see 'trace export'";
+const NO_ROOM: &str = "telemetry of applications is refused for lack of room; \
+    see 'trace export', send to more nodes, or add memory";
+const NO_COLLECTOR: &str = "telemetry of applications is refused because the collector does not take it; \
+    see 'trace export'";
 const GIVEN_UP: &str =
     "the node has given up this batch, which was slow or had no room; send it again";
 

@@ -1,6 +1,6 @@
 //! OTLP over gRPC, and the end of silent connections to the same port.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::{CONNECTIONS_SMALL_NODE_MAX, TRACE_IMPORT_MAX_BYTES as MOST};
 use bytes::{Buf, Bytes};
@@ -118,6 +118,21 @@ fn calls_end_with_the_status_that_grpc_prescribes() {
     assert_eq!(client.rig.copies(&batch), 2);
     client.rig.usual[0] = RESET.into();
     assert_eq!(client.call(TRACES, &[], message(0, &batch)), 14);
+}
+
+#[test]
+fn every_damaged_message_gets_a_status_and_leaves_nothing_behind() {
+    let (mut client, (_, batch), mut prng) = (Client::connect(""), spans(2, 3), base::Prng::new(1));
+    let intact = [message(0, &batch), message(1, &gzip(&batch))];
+    let statuses = (0..400).map(|round| {
+        let mut body = intact[round % 2].clone();
+        let index = prng.below(if round % 3 == 0 { 5 } else { body.len() as u64 }) as usize;
+        body[index] ^= 1 << prng.below(8);
+        body.truncate(prng.below(8 * body.len() as u64) as usize);
+        client.call(TRACES, &[("grpc-encoding", "gzip")], body)
+    });
+    assert_eq!(statuses.collect::<BTreeSet<_>>(), [0, 3, 8, 13].into());
+    assert_eq!(client.rig.world.metric("coterie_otlp_queued_bytes"), 0);
 }
 
 #[test]

@@ -149,7 +149,10 @@ pub(super) fn status(code: u16, fields: &str) -> String {
 
 /// A batch of spans whose names have so many bytes, as JSON and as protobuf.
 pub(super) fn spans(count: usize, bytes: usize) -> (Vec<u8>, Vec<u8>) {
-    let span = |id| json!({"traceId": format!("{id:032}"), "spanId": format!("{id:016}"), "name": "x".repeat(bytes)});
+    let span = |id| {
+        let name = "x".repeat(bytes);
+        json!({"traceId": format!("{id:032}"), "spanId": format!("{id:016}"), "name": name})
+    };
     let spans: Vec<_> = (1..=count).map(span).collect();
     let json =
         json!({"resourceSpans": [{"resource": {}, "scopeSpans": [{"spans": spans}]}]}).to_string();
