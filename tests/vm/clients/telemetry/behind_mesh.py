@@ -103,7 +103,7 @@ def check_container(cluster: Cluster, _: Receiver) -> None:
     def outline() -> set[tuple[int, str]]:
         return {(span["depth"], span["name"]) for span in cluster.get(1, f"/v1/traces/{trace}")["spans"]}
 
-    expected = {(2, "container front"), (3, "SET /kv"), (3, "/net/counter"), (6, "container counter")}
+    expected = {(2, "container front"), (3, "SET /kv"), (3, "net counter"), (6, "container counter")}
     wait("the whole trace", lambda: expected <= outline())
     print(cluster.run("trace", trace))
     assert [it["trace_id"] for it in cluster.get(1, "/v1/traces?service=counter")["traces"]] == [trace]

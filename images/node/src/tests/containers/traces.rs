@@ -67,11 +67,11 @@ fn each_request_has_its_own_trace_across_nodes_and_reused_connections() {
     (1..=3).for_each(|trace| send(world, trace));
     let start = "0 GET @1, 1 GET @1, 2 container web";
     let opening =
-        "3 /net/inner @3, 4 mesh inner @3, 5 mesh.try @3, 6 container inner @4, 7 GET /kv @4";
+        "3 net inner @3, 4 mesh inner @3, 5 mesh.try @3, 6 container inner @4, 7 GET /kv @4";
     assert_eq!(outline(&spans(world, 1)), format!("{start} @3, 3 GET /kv @3, {opening}"));
     let inner = "4 container inner @4, 5 GET /kv @4";
     for spans in [2, 3].map(|trace| spans(world, trace)) {
-        assert_eq!(outline(&spans), format!("{start} @3, 3 /net/inner @3, {inner}"));
+        assert_eq!(outline(&spans), format!("{start} @3, 3 net inner @3, {inner}"));
         assert_attributes(
             &spans[2],
             &json!({ "container.sent_bytes": 38, "container.outcome": "answered" }),

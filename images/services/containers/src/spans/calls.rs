@@ -59,7 +59,7 @@ impl Outgoing {
             let mut description = Description::default();
             if let Some(service) = &self.service {
                 description.text("server.address", service.as_str()).name =
-                    format!("/net/{service}");
+                    format!("net {service}");
             }
             if is_reset {
                 description.fail(&"reset", "the connection was refused or reset");
