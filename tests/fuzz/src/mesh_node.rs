@@ -49,8 +49,9 @@ impl MeshNode {
         let mut outputs = Vec::new();
         for _ in 0..TURNS_MAX {
             match mesh.poll_output(now) {
-                Some(Output::Probe { request, head, plan }) => {
-                    proxy.start_local(*request, head, plan)
+                Some(Output::Probe { mut request, head, plan }) => {
+                    let body = request.take_body();
+                    proxy.start_local_with_body(*request, head, body, plan)
                 }
                 Some(Output::Disconnect(address)) => proxy.close_idle(address.socket().into()),
                 Some(output) => outputs.push(output),

@@ -59,7 +59,7 @@ impl Zone {
         }
     }
 
-    /// Takes a connection, or resets it and returns the report of that. One client gets at most three quarters.
+    /// Takes a connection, or resets it and reports that. One client gets at most three quarters of them.
     pub(super) fn accept(
         &mut self,
         mut stream: Stream<'_>,

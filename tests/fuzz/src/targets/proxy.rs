@@ -4,6 +4,8 @@
 //! A step is an action, a peer, a number, and for [`SEND`] so many bytes. The first peers are clients, and
 //! the others are the connections to instances, in the order in which the proxy has opened them. The
 //! first two of those ask another region for its summary, and serve the TCP client.
+//!
+//! An input that starts with [`HEALTH`] is instead what an instance answers to a gRPC health check.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -34,7 +36,13 @@ const MANIFEST: &str = r#"{
         {"matches": [{"path": {"prefix": "/mirror"}}], "mirrors": [{"service": "grpc"}]},
         {"matches": [{"path": {"prefix": "/old"}}], "redirect": {"prefix": "/new"}},
         {"matches": [{"path": {"prefix": "/v1"}, "query": {"a": "b"}}], "rewrite": {"prefix": "/v2"}}
-    ]}}
+    ]}, "*.test": {"rules": [{"backends": [{"service": "web"}]}]}}
+}"#;
+
+const HEALTH: &[u8] = b"health";
+const CHECKED: &str = r#"{
+    "services": {"grpc": {"protocol": "grpc", "check": {"grpc": true}}},
+    "instances": {"grpc": {"a": {"address": "10.0.0.1:1"}}}
 }"#;
 
 const INSTANCES: u16 = 5;
@@ -67,6 +75,9 @@ fn instance(number: u16) -> SocketAddr {
 
 pub(super) fn run(bytes: &[u8]) {
     static COMMAND: OnceLock<Vec<u8>> = OnceLock::new();
+    if let Some(answer) = bytes.strip_prefix(HEALTH) {
+        return answer_check(answer);
+    }
     let (mut input, mut node, mut now) = (Input::new(bytes), MeshNode::new(0), Instant::ORIGIN);
     node.mesh.apply(COMMAND.get_or_init(|| manifest_command(MANIFEST))).expect("it is consistent");
     (0..INSTANCES).for_each(|number| node.network.listen(instance(number), Listener::Accepts));
@@ -93,6 +104,20 @@ pub(super) fn run(bytes: &[u8]) {
             }
         }
     }
+    assert_nothing_is_left(node, &peers, now);
+}
+
+fn answer_check(answer: &[u8]) {
+    let (mut node, mut peers, mut now) = (MeshNode::new(0), Vec::new(), Instant::ORIGIN);
+    node.mesh.apply(&manifest_command(CHECKED)).expect("it is consistent");
+    node.network.listen(instance(0), Listener::Accepts);
+    while peers.is_empty() {
+        now += Duration::from_millis(125);
+        assert!(now < Instant::from_millis(10_000), "the instance is never checked");
+        exchange(&mut node, &mut peers, now);
+    }
+    peers[0].unsent.extend(answer);
+    exchange(&mut node, &mut peers, now);
     assert_nothing_is_left(node, &peers, now);
 }
 

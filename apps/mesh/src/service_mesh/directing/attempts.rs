@@ -35,7 +35,16 @@ impl Request {
 impl ServiceMesh {
     /// Names the service, and the usual cause of a first request that fails.
     pub(super) fn describe_failure(&self, request: &Request, response: &mut LocalResponse) {
-        let Purpose::Forwarded(_, routed, _) = &request.0 else { return };
+        let Purpose::Forwarded(_, routed, delivery) = &request.0 else { return };
+        if response.failure == Some(Failure::Timeout) {
+            response.text = match delivery.deadline {
+                Deadline::Chosen(_) => {
+                    "No response before the client's deadline, or within try_timeout_ms."
+                }
+                _ => "No response within timeout_ms or try_timeout_ms: raise the limit.",
+            }
+            .into();
+        }
         response.text = format!("{}: {}", routed.selection, response.text);
         let service = self.registry.service(routed.selection.service.as_str());
         let is_on_host = |it: &Registered| {
