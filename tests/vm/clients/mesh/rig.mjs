@@ -12,9 +12,9 @@ import { tmpdir } from "node:os";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { coterie, findCluster, until } from "../../../console/browser.js";
+import { coterie as command, findCluster, until } from "../../../console/browser.js";
 
-export { coterie, sleep, until };
+export { sleep, until };
 // Unlike import, this follows NODE_PATH to the packages below target/.
 export const WebSocket = createRequire(import.meta.url)("ws");
 
@@ -30,6 +30,14 @@ export const report = (path) => cluster.json(1, path);
 export const times = (count, action) =>
   Promise.all(Array.from({ length: count }, (_, index) => action(index)));
 export const ignore = () => {};
+
+let lastCommand = Promise.resolve();
+
+/** Runs a command of scripts/cluster after the earlier ones: only one at a time may change a cluster. */
+export function coterie(...words) {
+  lastCommand = lastCommand.catch(ignore).then(() => command(...words));
+  return lastCommand;
+}
 
 export function configure(path, body) {
   return cluster.call(1, `/v1/mesh/${path}`, { method: "PUT", body: JSON.stringify(body) });
