@@ -8,7 +8,8 @@ use crate::message::{
     put_words,
 };
 
-/// The time to live of all answers, also negative ones: about as long as health checks take to notice a failure.
+/// The time to live of all answers, also negative ones: about as long as health checks take to notice a
+/// failure.
 pub(crate) const TTL_SECONDS: u16 = 5;
 /// The size of a record without its data, if its name is a pointer.
 const RECORD_BYTES: usize = 12;
@@ -75,8 +76,8 @@ impl Reply {
     }
 }
 
-/// The response to a query. If that is valid, `answer` adds records, and returns flags with the response code.
-/// Responses get none, or two servers could answer each other for ever.
+/// The response to a query. If that is valid, `answer` adds records, and returns flags with the response
+/// code. Responses get none, or two servers could answer each other for ever.
 pub(crate) fn to(
     query: &[u8],
     transport: Transport,

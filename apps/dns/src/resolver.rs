@@ -1,8 +1,8 @@
 //! A stub resolver that keeps the addresses of a set of names current.
 //!
 //! A name is asked for again when its TTL ends. If the servers fail, it keeps its last addresses (RFC 8767);
-//! only a negative answer removes them. A response must come from the server that was asked, to a random port,
-//! with a random ID and the same question (RFC 5452).
+//! only a negative answer removes them. A response must come from the server that was asked, to a random
+//! port, with a random ID and the same question (RFC 5452).
 
 #[cfg(test)]
 mod tests;

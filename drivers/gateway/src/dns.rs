@@ -1,5 +1,6 @@
 //! DNS over UDP, in both directions: from programs on the host to a node, and from the node to a resolver.
-//! Messages are passed on unread. Each query gets at most one response, and those who ask repeat what is lost.
+//! Messages are passed on unread. Each query gets at most one response, and those who ask repeat what is
+//! lost.
 
 use std::collections::VecDeque;
 use std::io;

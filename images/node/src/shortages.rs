@@ -1,7 +1,7 @@
 //! The resources that the node has run out of, for its log, metrics and health.
 //!
-//! They are warnings, and do not make the node unhealthy: a load balancer that took it out for them would pass
-//! the overload on to the other nodes.
+//! They are warnings, and do not make the node unhealthy: a load balancer that took it out for them would
+//! pass the overload on to the other nodes.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;

@@ -42,9 +42,9 @@ pub enum Effect {
     Stream(StreamAction),
     /// Send a UDP datagram. It may be lost.
     Datagram(Datagram),
-    /// The service has run out of the resource with this name, which becomes a label of a metric. The text says
-    /// what happens, and what to do. It is logged now and then, and is a warning in the node's health for a
-    /// minute.
+    /// The service has run out of the resource with this name, which becomes a label of a metric. The text
+    /// says what happens, and what to do. It is logged now and then, and is a warning in the node's health
+    /// for a minute.
     Exhausted(&'static str, Cow<'static, str>),
     /// Reserve this, in place of what the service has of the same kind.
     Reserve(Resource),

@@ -1,7 +1,8 @@
 //! How many connections a node has, and what happens when one begins or ends.
 //!
 //! One listener or address may use the whole limit, as that is all that many nodes have. The others are not
-//! locked out by it: they have a reserve beyond the limit, whose memory comes from large buffers while in use.
+//! locked out by it: they have a reserve beyond the limit, whose memory comes from large buffers while in
+//! use.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

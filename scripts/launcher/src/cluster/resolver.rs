@@ -1,5 +1,5 @@
-//! How nodes resolve names: the option `--dns`, and by default a DNS server that asks the host's C library. So
-//! names mean what they mean to the user's other programs, including those in `/etc/hosts`.
+//! How nodes resolve names: the option `--dns`, and by default a DNS server that asks the host's C library.
+//! So names mean what they mean to the user's other programs, including those in `/etc/hosts`.
 
 use std::ffi::CString;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};

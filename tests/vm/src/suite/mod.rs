@@ -13,6 +13,7 @@ mod crowded;
 mod curl;
 mod damage;
 mod disk;
+mod dns;
 mod expiry;
 mod failures;
 mod floods;
@@ -242,6 +243,7 @@ pub const ALL: &[Test] = &[
     full("twins", 60, same_number::twin),
     default("gateway", 60, gateway::connections),
     full("crowd", 60, gateway::crowd),
+    full("dns", 120, dns::names),
     full("socket", 60, networks::socket),
     default("microvm", 60, networks::microvm),
     full("rings", 90, networks::rings),

@@ -92,7 +92,8 @@ impl Connection {
 }
 
 impl HostStack {
-    /// Closes this side of a connection after all queued data. It stays until all of the peer's data was read.
+    /// Closes this side of a connection after all queued data. It stays until all of the peer's data was
+    /// read.
     pub fn half_close(&mut self, id: ConnectionId) {
         self.end(id, Ending::HalfClosed);
     }

@@ -146,9 +146,9 @@ impl Connection {
     pub(super) fn has_news(&self) -> bool {
         let socket = self.socket();
         // Once the user has closed its side too, the end is handled.
-        let is_ending = !socket.may_recv()
-            && !(self.ending != Ending::Open
-                && matches!(socket.state(), State::CloseWait | State::LastAck));
+        let is_handled = self.ending != Ending::Open
+            && matches!(socket.state(), State::CloseWait | State::LastAck);
+        let is_ending = !socket.may_recv() && !is_handled;
         self.phase == Phase::Open
             && self.ending < Ending::Closed
             && (socket.can_recv() || is_ending || self.is_full && socket.can_send())

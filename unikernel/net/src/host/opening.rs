@@ -41,8 +41,9 @@ pub(super) fn first_local_port(seed: u64) -> u16 {
 }
 
 impl Connection {
-    /// The socket has replied to a segment at once. After its SYN, that is a reset for a server that still had
-    /// an earlier connection from this port, usually in TIME-WAIT. The next SYN need not wait for a second.
+    /// The socket has replied to a segment at once. After its SYN, that is a reset for a server that still
+    /// had an earlier connection from this port, usually in TIME-WAIT. The next SYN need not wait for a
+    /// second.
     pub(super) fn restart_if_connecting(&mut self, context: &mut Context) {
         if self.socket().state() == State::SynSent
             && !core::mem::replace(&mut self.has_restarted, true)
@@ -136,8 +137,8 @@ impl HostStack {
         Some(id)
     }
 
-    /// Whether there may be another connection of this port with this address. If necessary, the oldest client
-    /// that is not being served is forgotten.
+    /// Whether there may be another connection of this port with this address. If necessary, the oldest
+    /// client that is not being served is forgotten.
     fn has_room_for(&mut self, party: (u16, IpAddress), now: Instant) -> bool {
         if self.connections.len() >= self.capacity.connections
             && let Some(oldest) = self.unserved.first().copied()

@@ -84,7 +84,8 @@ pub struct Options {
     #[arg(long, value_name = "URL", value_parser = |text: &str| tracing::check_collector(text.into()))]
     #[serde(deserialize_with = "config::collector")]
     pub otlp: Option<String>,
-    /// DNS server for the names of instances, such as 127.0.0.1:8600; or host (default) for the host's resolver
+    /// DNS server for the names of instances, such as 127.0.0.1:8600; or host (default) for the host's
+    /// resolver
     #[arg(long, value_name = "ADDRESS")]
     pub dns: Option<resolver::Server>,
     /// open (default): only changes from a browser need the token; token: all HTTP requests do, except for
