@@ -25,7 +25,7 @@ pub fn names(world: &mut World) -> Result<()> {
     let address = format!("127.0.0.1:{}", dns_port(&cluster, 1));
     ensure!(nodes[0]["dns"] == address && nodes[2]["dns"].is_null(), "DNS ports in {nodes}");
     let backend = cluster.backend("a", 0, Kind::Http)?;
-    register(&cluster, "localhost", backend.port)?;
+    register(&cluster, "host", backend.port)?;
     wait_for_status(&cluster, 200)?;
     zone(&cluster, backend.port)?;
     other_server(&cluster, backend.port)
