@@ -91,8 +91,7 @@ export function describeNode(id) {
   const node = { id, status, links, isLeader: false, state: "connecting", note: "" };
   if (links?.is_disconnected) return { ...node, state: "disconnected", note: "drops its cluster traffic" };
   const isLeader = id === leader();
-  const note = status?.health_reason ?? status?.warnings ?? "";
-  if (status) return { ...node, isLeader, state: status.health, note };
+  if (status) return { ...node, isLeader, state: status.health, note: status.health_reason ?? "" };
   if (!isOffline(id)) return node;
   const { refusal } = streamOf(id);
   const silentMs = leader() ? statusOf(leader())?.peers.find((it) => it.id === id)?.silent_ms : undefined;

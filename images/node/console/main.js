@@ -45,6 +45,7 @@ function draw() {
   const { view } = route();
   const [title, content] = VIEWS.get(view) ?? ["Not found", () => empty("The console has no such view.")];
   const isReady = session.home > 0 && !session.isLocked;
+  const watched = () => (content === overview ? members() : [source()]);
   document.title = `${title} · Coterie`;
   const links = [...VIEWS].map(([name, [label]]) =>
     h("a", { href: linkTo(name), "aria-current": name === view ? "page" : null }, label),
@@ -54,7 +55,7 @@ function draw() {
   patch(element("main"), [
     h("div.heading", {}, h("h1", { tabindex: -1 }, title), isReady && picker(view === "shell")),
     h("div", { role: "status" }, isReady ? notice() : startProblem && h("p.notice.bad", {}, startProblem)),
-    h("div", { "aria-live": "polite" }, isReady && warnings()),
+    h("div", { "aria-live": "polite" }, isReady && watched().flatMap(warnings)),
     tokenPanel(),
     isReady &&
       h("div.view", { key: view, class: `${view}${isOffline(source()) ? " stale" : ""}` }, content()),
@@ -135,10 +136,10 @@ function notice() {
   return h("p.notice", {}, `Node ${home} does not answer, so this page now reads from node ${node}. `, link);
 }
 
-/** What the source has run out of lately. The overview shows that for the other nodes. */
-function warnings() {
-  const texts = statusOf(source())?.warnings?.split(" | ") ?? [];
-  return texts.map((text) => h("p.notice", {}, `Node ${source()}: ${text}`));
+/** @param {number} node */
+function warnings(node) {
+  const texts = statusOf(node)?.warnings?.split(" | ") ?? [];
+  return texts.map((text) => h("p.notice", {}, `Node ${node}: ${text}`));
 }
 
 /** Takes the token out of the address, where others could see it and the history would keep it. */
