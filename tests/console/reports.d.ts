@@ -61,6 +61,7 @@ interface Reports {
     Numbers<"term" | "commit_index" | "last_index"> & {
       leader: number | null;
       health_reason: string | null;
+      warnings: string | null;
       peers: { id: number; match_index: number; state: string; silent_ms: number | null }[];
     };
   "/v1/raft/nodes": { id: number; membership: string; heard_ms_ago: number | null }[];

@@ -1,9 +1,10 @@
 //! The ledger's state machine, which executes decided batches.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer, ensure};
-use base::{LiteMap, NodeId, limits};
+use base::{NodeId, limits};
 use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
@@ -22,8 +23,8 @@ pub struct Ledger {
     applied: Sequence,
     length: u64,
     head: Digest,
-    gateways: LiteMap<NodeId, Serials>,
-    clients: LiteMap<[u8; KEY_BYTES], Serials>,
+    gateways: BTreeMap<NodeId, Serials>,
+    clients: BTreeMap<[u8; KEY_BYTES], Serials>,
 }
 
 /// The head at a position, computed from the previous head and the entry.
@@ -69,7 +70,7 @@ impl Ledger {
     /// The empty ledger of a group.
     pub fn new(keyring: Keyring) -> Ledger {
         let (applied, head) = (Sequence(0), Digest::default());
-        let (gateways, clients) = (LiteMap::new(), LiteMap::new());
+        let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
         Ledger { keyring, applied, length: 0, head, gateways, clients }
     }
 
@@ -203,9 +204,9 @@ fn serials<A: Ord>(
     reader: &mut Reader<'_>,
     count_max: usize,
     author: impl Fn(&mut Reader<'_>) -> Result<A, DecodeError>,
-) -> Result<LiteMap<A, Serials>, DecodeError> {
+) -> Result<BTreeMap<A, Serials>, DecodeError> {
     let count = usize::from(reader.u16()?);
-    let mut all = LiteMap::new();
+    let mut all = BTreeMap::new();
     for _ in 0..count {
         let author = author(reader)?;
         let (highest, executed) = (reader.u64()?, reader.u64()?);

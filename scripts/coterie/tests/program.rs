@@ -43,7 +43,7 @@ fn fish_completes() {
     let found = in_shell("fish", &["--no-config"], script);
     let found: Vec<_> = found.lines().map(str::trim_end).collect();
     let socket = "--net=socket\tOur switch, over Unix sockets";
-    assert_eq!(found, ["down\tStop all machines", socket, "some.toml", "json", "toml"]);
+    assert_eq!(found, ["down\tStop all machines", socket, "some.toml", "json", "toml", "yaml"]);
 }
 
 /// Zsh only completes on a terminal. Each line is completed, and then printed instead of being run.

@@ -19,6 +19,7 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
         "scripts/launcher/src/cluster/process.rs",
         "what a child does before it becomes another program",
     ),
+    ("scripts/launcher/src/cluster/resolver.rs", "std does not tell why a lookup has failed"),
     ("scripts/launcher/src/interrupt.rs", "signal handlers"),
     ("tests/fuzz/src/targets/pci.rs", "a device at an address that is ours"),
     ("tests/guests/src/bin/server.rs", "a listener is made from a descriptor's number"),

@@ -149,5 +149,6 @@ mod tests {
     fn tests_begin_at_their_attribute() {
         assert_eq!(tests_start("a\n#[cfg(test)]\nmod tests {}\n"), 2);
         assert_eq!(tests_start("a\nb\n"), 3);
+        assert_eq!(tests_start("#[cfg(test)]\nfn a() {}\nb\n"), 4, "only a module counts");
     }
 }
