@@ -210,7 +210,7 @@ fn serials<A: Ord>(
     for _ in 0..count {
         let author = author(reader)?;
         let (highest, executed) = (reader.u64()?, reader.u64()?);
-        ensure(all.last().is_none_or(|(last, _)| *last < author))?;
+        ensure(all.last_key_value().is_none_or(|(last, _)| *last < author))?;
         all.insert(author, Serials { highest, executed });
     }
     if count > count_max { Err(DecodeError) } else { Ok(all) }
