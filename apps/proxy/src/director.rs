@@ -18,6 +18,9 @@ pub trait Director {
     /// Its state of one attempt to get a response from an instance.
     type Attempt;
 
+    /// About how many bytes those two allocate, which count towards the budget.
+    const ALLOCATED_BYTES: usize = 0;
+
     /// What clients speak on this local port.
     fn port_use(&self, port: u16) -> PortUse;
 

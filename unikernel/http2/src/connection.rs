@@ -12,22 +12,32 @@ use super::frame::{self, CONNECTION, DEFAULT_WINDOW, PAYLOAD_MAX_BYTES, kind, se
 use super::headers::Block;
 use super::hpack::Decoder;
 use super::receive::Input;
-use super::stream::{NARROW_WINDOW, Phase, STREAM_WINDOW, Stream};
+use super::stream::{Phase, STREAM_WINDOW, Stream, Width};
 use super::{Error, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId};
 use http1::Fields;
 
-/// How much a peer may send on all streams ahead of what has been consumed, in bytes. It takes eight stalled
+/// How much a client may send on all streams ahead of what has been consumed, in bytes. It takes eight stalled
 /// streams to block the others.
 pub const CONNECTION_WINDOW: i32 = 8 * STREAM_WINDOW;
 
 /// How much [`Connection::widen`] adds to that.
 pub const WIDENING_BYTES: usize = 4 * STREAM_WINDOW as usize;
 
+/// The same for a server: more than all streams can use. Node.js resets a response instead of ending it if a
+/// window is closed after its last byte.
+const RESPONSES_WINDOW: i32 = 16 << 20;
+
 /// Which end of the connection we are.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Client,
     Server,
+}
+
+impl Role {
+    fn window(self) -> i32 {
+        if self == Role::Client { RESPONSES_WINDOW } else { CONNECTION_WINDOW }
+    }
 }
 
 /// One end of an HTTP/2 connection. The [module](super) describes how to use it.
@@ -116,7 +126,7 @@ impl Connection {
             last_sender: CONNECTION,
             send_window: DEFAULT_WINDOW,
             receive_window: DEFAULT_WINDOW,
-            window_size: CONNECTION_WINDOW,
+            window_size: role.window(),
             buffered_bytes: 0,
             allocated_bytes: 0,
             trailer_bytes: 0,
@@ -164,10 +174,10 @@ impl Connection {
         }
     }
 
-    /// Asks the peer to send only 2 KiB ahead on each stream, or the usual amount again. Each change is a
-    /// setting, and peers take many of those for an attack.
-    pub fn set_narrow(&mut self, is_narrow: bool) {
-        let window = if is_narrow { NARROW_WINDOW } else { STREAM_WINDOW };
+    /// Changes how far the peer may send ahead on each stream. Each change is a setting, and peers
+    /// take many of those for an attack.
+    pub fn set_width(&mut self, width: Width) {
+        let window = width as i32;
         if core::mem::replace(&mut self.own_stream_window, window) != window {
             self.write_settings(&[(setting::INITIAL_WINDOW_SIZE, window as u32)]);
             (0..self.streams.len()).for_each(|index| self.return_stream_credit(index));
@@ -276,7 +286,7 @@ impl Connection {
         assert!(self.trailer_bytes == sum(Stream::trailer_bytes));
         assert!(self.send_window >= 0 && self.receive_window >= 0);
         // The window is widened only while it is nearly full, and streams cannot fill more than this.
-        let widest = self.own_streams_max as i32 * DEFAULT_WINDOW + CONNECTION_WINDOW;
+        let widest = self.own_streams_max as i32 * DEFAULT_WINDOW + self.role.window();
         assert!(self.receive_window + self.buffered_bytes as i32 <= widest);
         for stream in &self.streams {
             assert!(stream.id <= self.last_opened && !stream.is_finished());
@@ -393,10 +403,10 @@ impl Connection {
     /// Reopens the window in batches, which get smaller when stalled streams hold most of it.
     pub(super) fn return_connection_credit(&mut self) {
         if self.buffered_bytes as i32 <= CONNECTION_WINDOW / 2 {
-            self.window_size = CONNECTION_WINDOW;
+            self.window_size = self.role.window();
         }
         let credit = self.window_size - self.receive_window - self.buffered_bytes as i32;
-        if credit >= CONNECTION_WINDOW / 4 || credit > self.receive_window {
+        if credit >= self.role.window() / 4 || credit > self.receive_window {
             self.receive_window += credit;
             self.write(kind::WINDOW_UPDATE, 0, CONNECTION, &credit.to_be_bytes());
         }

@@ -36,6 +36,12 @@ impl Connection {
     fn receive_reset(&mut self, id: StreamId, code: ErrorCode) -> Result<(), Error> {
         self.closed.note_received_reset(id);
         let Some(index) = self.find_opened(id)? else { return Ok(()) };
+        let stream = &self.streams[index];
+        let has_all_data = stream.receiving == Phase::Body && stream.expected_bytes == Some(0);
+        if self.role == Role::Client && code == ErrorCode::NO_ERROR && has_all_data {
+            // This only fails if data is missing.
+            let _ = self.receive_end(index, http1::Fields::default());
+        }
         if self.role == Role::Client && self.streams[index].receiving == Phase::Ended {
             // A server may respond early, and decline the rest of the request (RFC 9113, section 8.1).
             self.streams[index].is_abandoned = true;

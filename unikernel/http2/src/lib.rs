@@ -27,7 +27,7 @@
 //! unless its owner calls [`Connection::widen`]. Data is accepted for sending while less than 16 KiB of
 //! output wait. An idle connection keeps only the peer's HPACK table, of at most 4 KiB.
 //!
-//! An owner that is short of memory slows the peer down with [`Connection::set_narrow`], leaves data that is
+//! An owner that is short of memory slows the peer down with [`Connection::set_width`], leaves data that is
 //! already on its way unread with [`Connection::set_holding`], and queues no more than its socket takes with
 //! [`Connection::set_output_room`].
 //!
@@ -60,6 +60,7 @@ use core::fmt;
 use http1::{RequestHead, ResponseHead};
 
 pub use connection::{Connection, WIDENING_BYTES};
+pub use stream::Width;
 
 /// The bytes with which a client starts a connection. [`Connection::receive`] of a server expects them.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -5,7 +5,7 @@ use base::Instant;
 use super::connection::Connection;
 use super::frame::{DEFAULT_WINDOW, HEADER_BYTES, Header, WRONG_PADDING, flag, kind};
 use super::send::OUTPUT_PAUSE_BYTES;
-use super::stream::{NARROW_WINDOW, STREAM_WINDOW};
+use super::stream::{STREAM_WINDOW, Width};
 use super::{Error, ErrorCode, Event};
 use http1::Fields;
 
@@ -75,7 +75,7 @@ impl Connection {
         if !self.is_holding {
             return usize::MAX;
         }
-        (NARROW_WINDOW as usize).saturating_sub(self.data(header.stream).len())
+        (Width::Narrow as usize).saturating_sub(self.data(header.stream).len())
     }
 
     /// Takes at least one byte of `rest`, which is not empty.

@@ -46,8 +46,8 @@ impl Connection {
     }
 
     /// Whether this is a client that can send another request now. It cannot while it is draining, has as
-    /// many streams as the server allows, or is congested: much output waits, or stalled streams have left
-    /// no window for a response.
+    /// many streams as the server allows, or is congested: much output waits, or stalled streams hold much
+    /// data.
     pub fn can_open(&self) -> bool {
         self.role == Role::Client
             && !self.is_draining()

@@ -6,11 +6,19 @@ use super::buffer::Buffer;
 use super::{ErrorCode, StreamId};
 use http1::Fields;
 
-/// How much a peer may send on a stream ahead of what has been consumed, in bytes.
-pub const STREAM_WINDOW: i32 = 16 * 1_024;
+/// How much a peer may send on a stream ahead of what has been consumed. The sizes are not round, so that
+/// bodies rarely end just as a window closes, which Node.js mishandles.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Width {
+    /// 2 KiB.
+    Narrow = 2 * 1_024 + 2,
+    /// 6 KiB.
+    Medium = 6 * 1_024 + 2,
+    /// 16 KiB, the default.
+    Wide = 16 * 1_024 - 2,
+}
 
-/// The same on a [narrow](super::Connection::set_narrow) connection.
-pub const NARROW_WINDOW: i32 = 2 * 1_024;
+pub const STREAM_WINDOW: i32 = Width::Wide as i32;
 
 /// How far the message in one direction has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +39,7 @@ pub struct Stream {
     /// In bytes; negative if the peer has lowered the initial window.
     pub send_window: i32,
     /// In bytes; negative if the peer has used the default window before it saw our settings.
-    /// It does not follow [`NARROW_WINDOW`], so data that has crossed that setting is no error.
+    /// It does not follow the [`Width`], so data that has crossed that setting is no error.
     pub receive_window: i32,
     /// Received data that the owner has not consumed.
     pub data: Buffer,

@@ -7,6 +7,7 @@
 
 use base::limits::PROXY_SLOW_CLIENT_MS;
 use base::{Duration, Instant};
+use http2::Width;
 
 use super::Io;
 use crate::memory::Level;
@@ -18,13 +19,17 @@ const INTERVAL: Duration = Duration::from_millis(PROXY_SLOW_CLIENT_MS);
 /// Less data than this is no reason to narrow the windows.
 const BACKLOG_BYTES: usize = 2 * 1_024;
 
+/// An instance with more streams gets medium windows: only those limit what it sends at once.
+const WIDE_STREAMS_MAX: usize = 32;
+
 pub(super) struct Throttle {
+    width: Width,
     narrow_until: Instant,
     held_since: Instant,
 }
 
 impl Throttle {
-    pub(super) const OPEN: Throttle = Throttle { narrow_until: NEVER, held_since: NEVER };
+    pub(super) const OPEN: Throttle = Throttle { width: Width::Wide, narrow_until: NEVER, held_since: NEVER };
 
     /// Decides how much the codec reads next.
     #[inline]
@@ -34,14 +39,19 @@ impl Throttle {
         is_client: bool,
         io: &Io,
     ) {
-        if codec.buffered_bytes() >= BACKLOG_BYTES && io.memory.exceeds(Level::Narrowing) {
-            self.narrow_until = io.now + INTERVAL;
-            codec.set_narrow(true);
-        } else if io.now >= self.narrow_until {
-            self.narrow_until = NEVER;
-            codec.set_narrow(false);
+        let is_backlogged = codec.buffered_bytes() >= BACKLOG_BYTES;
+        let width = if is_backlogged && io.memory.exceeds(Level::Narrowing) {
+            Width::Narrow
+        } else if !is_client && codec.open_streams() > WIDE_STREAMS_MAX {
+            Width::Medium
+        } else {
+            Width::Wide
+        };
+        if width <= self.width || io.now >= self.narrow_until {
+            (self.width, self.narrow_until) = (width, io.now + INTERVAL);
+            codec.set_width(width);
         }
-        if codec.buffered_bytes() < BACKLOG_BYTES {
+        if !is_backlogged {
             self.held_since = NEVER;
         }
         let level = match is_client {

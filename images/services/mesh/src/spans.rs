@@ -217,6 +217,9 @@ impl Director for Traced {
     type Request = Request;
     type Attempt = Attempt;
 
+    /// With the excerpt of a typical head.
+    const ALLOCATED_BYTES: usize = size_of::<RequestSpans>() + 64;
+
     fn port_use(&self, port: u16) -> PortUse {
         self.mesh.port_use(port)
     }

@@ -61,7 +61,7 @@ fn data_of_a_reset_stream_returns_its_credit() {
     let mut script = Script::serving();
     script.data(1, WINDOW);
     script.connection.reset(FIRST, ErrorCode::CANCEL);
-    script.data(1, 15 * WINDOW);
+    (0..15).for_each(|_| script.data(1, WINDOW));
     let credit: u32 =
         script.sent_numbers(kind::WINDOW_UPDATE).iter().map(|(_, credit)| credit).sum();
     assert_eq!(credit as usize, 16 * WINDOW);
@@ -154,4 +154,31 @@ fn a_few_unconsumed_bytes_hold_little_memory() {
     }
     assert_eq!(script.failure(), None);
     assert!(script.connection.memory_bytes() < 2 * WINDOW);
+}
+
+#[test]
+fn stalled_responses_never_close_the_window_of_the_connection() {
+    let mut script = Script::client("GET", Body::None);
+    while script.connection.send_request(&request("GET"), None, Body::None).is_some() {}
+    for stream in (1..2 * STREAMS_MAX as u32).step_by(2) {
+        script.headers(stream, 0, &OK);
+        script.data(stream, WINDOW);
+    }
+    assert_eq!(script.failure(), None);
+    assert!(script.connection.receive_window > 0);
+}
+
+#[test]
+fn a_reset_without_error_ends_a_response_that_has_its_length() {
+    for (bytes, code, is_whole) in
+        [(5, ErrorCode::NO_ERROR, true), (4, ErrorCode::NO_ERROR, false), (5, ErrorCode::CANCEL, false)]
+    {
+        let mut script = Script::client("GET", Body::None);
+        script.headers(1, 0, &[OK[0], ("content-length", "5")]);
+        script.data(1, bytes);
+        script.reset(1, code);
+        script.connection.consume(FIRST, bytes);
+        assert_eq!(script.connection.take_end(FIRST).is_some(), is_whole);
+        assert_eq!(script.connection.open_streams(), 0);
+    }
 }

@@ -9,7 +9,7 @@ use base::Instant;
 
 use super::buffer::Buffer;
 use super::frame::{self, HEADER_BYTES, Header, PAYLOAD_MAX_BYTES, flag, kind, read_u32, setting};
-use super::{Body, Connection, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId, hpack};
+use super::{Body, Connection, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId, Width, hpack};
 use http1::{Fields, RequestHead, ResponseHead};
 
 type Field<'a> = (&'a str, &'a str);
