@@ -11,7 +11,19 @@ SECTIONS {
   .note.Xen : { KEEP(*(.note.Xen)) } :image :note
   .note : { *(.note.hermit*) *(.note.*) } :image
   .boot : { KEEP(*(.boot)) } :image
-  .text : { *(.text .text.*) } :image
+  .text : {
+    /* QEMU's translator looks up every jump that leaves its page, so these busy functions start a page. */
+    . = ALIGN(4096);
+    *(.text.coterie_mem .text.*GlobalAlloc5alloc .text.*___rust_dealloc .text.*___rust_realloc)
+    *(.text.*4Heap10reallocate .text.*11RawVecInner11finish_growB7_ .text.*5http14head9find_line)
+    . = ALIGN(4096);
+    *(.text.*5http1*7Section4read)
+    . = ALIGN(4096);
+    *(.text.*5http2*10Connection6decode)
+    . = ALIGN(4096);
+    *(.text.*5http24send13encode_fields)
+    *(.text .text.*)
+  } :image
   .rodata : { *(.rodata .rodata.*) } :image
   .eh_frame : { *(.eh_frame .eh_frame.*) } :image
   .gcc_except_table : { *(.gcc_except_table .gcc_except_table.*) } :image

@@ -1,4 +1,4 @@
-//! Copies and fills memory, eight bytes at a time.
+//! Copies, fills and compares memory, eight bytes at a time.
 //!
 //! On processors without vector registers, the compiler's own `memcpy` uses `rep movs`. That is fast on
 //! hardware, but QEMU's translator executes it element by element: 185 MB/s, and slow for typical copies of a
@@ -31,6 +31,12 @@ unsafe extern "C" {
     /// # Safety
     /// The range is valid.
     pub fn coterie_memset(to: *mut u8, value: i32, count: usize) -> *mut u8;
+
+    /// Compares `count` bytes; the result has the sign of the first difference.
+    ///
+    /// # Safety
+    /// Both ranges are valid.
+    pub fn coterie_memcmp(left: *const u8, right: *const u8, count: usize) -> i32;
 }
 
 #[cfg(test)]
@@ -93,6 +99,19 @@ mod tests {
             assert!(target[5..5 + count].iter().all(|byte| *byte == 0x5a), "{count}");
             let around = target[..5].iter().chain(&target[5 + count..]);
             assert!(around.into_iter().all(|byte| *byte == 0xee), "{count}");
+        }
+    }
+
+    #[test]
+    fn the_first_difference_within_the_length_decides() {
+        for (count, at) in (0..40).flat_map(|count| (0..42).map(move |at| (count, at))) {
+            let (mut low, mut high) = (pattern(), pattern());
+            (low[at], low[at + 1], high[at], high[at + 1]) = (1, 255, 200, 0);
+            for (left, right) in [(low, high), (high, low)] {
+                // SAFETY: both ranges are in their arrays.
+                let answer = unsafe { coterie_memcmp(left.as_ptr(), right.as_ptr(), count) };
+                assert_eq!(answer.cmp(&0), left[..count].cmp(&right[..count]), "{count} {at}");
+            }
         }
     }
 

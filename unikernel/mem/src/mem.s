@@ -8,6 +8,7 @@
 .globl coterie_memcpy
 .globl coterie_memmove
 .globl coterie_memset
+.globl coterie_memcmp
 
 .p2align 4
 coterie_memmove:
@@ -137,4 +138,45 @@ coterie_memset:
 .Lset_short_4:
     mov [rdi], r8d
     mov [rdi + rdx - 4], r8d
+    ret
+
+# memcmp (rdi = left, rsi = right, rdx = count). The last word overlaps the one before it.
+.p2align 4
+coterie_memcmp:
+    cmp rdx, 8
+    jb .Lcompare_short
+    sub rdx, 8
+    xor r8d, r8d
+.Lcompare_8:
+    mov rax, [rdi + r8]
+    mov rcx, [rsi + r8]
+    cmp rax, rcx
+    jne .Ldiffer
+    add r8, 8
+    cmp r8, rdx
+    jb .Lcompare_8
+    mov rax, [rdi + rdx]
+    mov rcx, [rsi + rdx]
+    cmp rax, rcx
+    jne .Ldiffer
+    xor eax, eax
+    ret
+.Ldiffer:
+    bswap rax
+    bswap rcx
+    cmp rax, rcx
+    sbb eax, eax
+    or eax, 1
+    ret
+.Lcompare_short:
+    xor eax, eax
+.Lcompare_1:
+    sub rdx, 1
+    jb .Ldone
+    movzx eax, byte ptr [rdi]
+    movzx ecx, byte ptr [rsi]
+    add rdi, 1
+    add rsi, 1
+    sub eax, ecx
+    jz .Lcompare_1
     ret

@@ -141,12 +141,15 @@ pub fn enlarge_translations() {
     }
 }
 
-// The symbols that the compiler calls to copy or fill memory; its own ones are weak, and are replaced.
+// The symbols that the compiler calls to copy, fill or compare memory; its own ones are weak, and are replaced.
 core::arch::global_asm!(
-    ".globl memcpy, memmove, memset",
+    ".globl memcpy, memmove, memset, memcmp, bcmp",
     ".set memcpy, {memcpy}",
     ".set memmove, {memmove}",
     ".set memset, {memset}",
+    ".set memcmp, {memcmp}",
+    ".set bcmp, {memcmp}",
+    memcmp = sym mem::coterie_memcmp,
     memcpy = sym mem::coterie_memcpy,
     memmove = sym mem::coterie_memmove,
     memset = sym mem::coterie_memset,
