@@ -252,8 +252,18 @@ impl Clients {
                 None => stack.receive(socket.1, <[u8]>::len),
             }
         }
-        self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
         has_commands
+    }
+
+    /// Lets the connections emit their frames.
+    pub(crate) fn flush(&mut self, now: Instant) {
+        self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
+    }
+
+    /// Whether a connection has something that its user has not looked at.
+    pub(crate) fn have_news(&self) -> bool {
+        !(self.touched.is_empty() && self.stream_news.is_empty())
+            || self.stacks.iter().any(|(_, stack)| stack.with_news().next().is_some())
     }
 
     /// Takes no further Redis commands, and closes each connection after its last reply. So a command that

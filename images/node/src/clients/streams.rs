@@ -106,13 +106,11 @@ impl Clients {
         Stream::new(id, Carrier::Tcp(stack.expect("the NIC of a connection exists")))
     }
 
-    /// Lets services handle the news of their connections.
-    pub(crate) fn serve_streams(&mut self, services: &mut Services, now: Instant) {
-        if !self.stream_news.is_empty() {
-            for ((nic, id), service, news) in core::mem::take(&mut self.stream_news) {
-                tell(services, service, self.stream(StreamId(nic, id)), news, now);
-            }
-            self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
+    /// Lets services handle the news of their connections. Returns whether there was any in TCP.
+    pub(crate) fn serve_streams(&mut self, services: &mut Services, now: Instant) -> bool {
+        let has_news = !self.stream_news.is_empty();
+        for ((nic, id), service, news) in core::mem::take(&mut self.stream_news) {
+            tell(services, service, self.stream(StreamId(nic, id)), news, now);
         }
         for (id, service, news) in self.local.take_news() {
             tell(services, service, self.stream(id), news, now);
@@ -122,6 +120,7 @@ impl Clients {
                 deliver(services, *nic, datagram, now);
             }
         }
+        has_news
     }
 }
 

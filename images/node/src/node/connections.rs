@@ -12,10 +12,17 @@ const REQUESTS_AT_ONCE_MAX: usize = 16;
 /// … unless one has a response of this size, which takes a while to produce.
 const LONG_PAGE_BYTES: usize = 4 * 1024;
 
+/// An iteration serves the clients before and after the other parts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    First,
+    Last,
+}
+
 impl Node {
     /// Receives commands and requests, and sends replies and responses. Returns whether anything has
     /// happened that may concern clients.
-    pub(super) fn serve_clients(&mut self, now: Instant) -> bool {
+    pub(super) fn serve_clients(&mut self, pass: Pass, now: Instant) -> bool {
         if self.has_moved && self.clients.is_empty() {
             self.renew_facts(now);
             self.has_moved = false;
@@ -23,18 +30,32 @@ impl Node {
         // Most messages between nodes do not affect clients.
         let has_news = self.has_moved || !self.clients.are_idle(now);
         if has_news || self.clients.are_short_of_room() {
-            self.serve_connections(now);
+            self.serve_connections(pass, now);
         }
         has_news
     }
 
+    /// Lends a service its connections, and sends what it has written. Usually that leaves nothing else to do
+    /// for clients.
+    pub(super) fn relay(&mut self, service: &'static service::Definition, now: Instant) {
+        self.clients.lend_streams(service, &mut self.services, now);
+        self.tell_stacks_of_room();
+        self.clients.flush(now);
+        self.fetch_from_stacks(now);
+        self.has_moved |= self.clients.have_news();
+    }
+
     #[inline(never)]
-    fn serve_connections(&mut self, now: Instant) {
+    fn serve_connections(&mut self, pass: Pass, now: Instant) {
         self.renew_facts(now);
         self.tell_stacks_of_room();
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = self.clients.work(kv, now);
-        self.clients.serve_streams(&mut self.services, now);
+        let has_told_services = self.clients.serve_streams(&mut self.services, now);
+        // Services are about to use the same connections.
+        if !(has_told_services && pass == Pass::First) {
+            self.clients.flush(now);
+        }
         if let Some((resource, text)) = self.clients.poll_shortage() {
             self.shortages.report("clients", resource, text.into(), &mut self.log, now);
         }

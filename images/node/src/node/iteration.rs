@@ -4,6 +4,7 @@ use base::Instant;
 use replica::{Budget, LogOutput};
 
 use super::Node;
+use super::connections::Pass;
 use super::console::Terminal;
 use crate::output::Output;
 
@@ -76,7 +77,7 @@ impl Node {
     fn work(&mut self, now: Instant) {
         self.probe.get().begin_iteration(now);
         self.keep_time(now);
-        self.serve_clients(now);
+        self.serve_clients(Pass::First, now);
         self.advance_snapshot(now);
         self.advance_state(now);
         self.hand_over_if_leaving(now);
@@ -96,7 +97,7 @@ impl Node {
                 break;
             }
         }
-        let is_idle = !self.serve_clients(now);
+        let is_idle = !self.serve_clients(Pass::Last, now);
         self.observe_iteration(now);
         self.fetch_from_links(now);
         let is_settled = is_idle

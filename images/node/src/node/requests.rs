@@ -77,9 +77,7 @@ impl Node {
                 match action {
                     StreamAction::Connect(ticket, to) => self.connect_for(service, ticket, to, now),
                     StreamAction::Serve(stream) => self.clients.serve_stream(stream),
-                    StreamAction::Relay => {
-                        self.clients.lend_streams(service, &mut self.services, now)
-                    }
+                    StreamAction::Relay => return self.relay(service, now),
                 }
                 self.has_moved = true;
             }
