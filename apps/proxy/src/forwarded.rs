@@ -29,19 +29,14 @@ pub(crate) fn add_hop(
     let is_node = |hop: &&[u8]| {
         split_at_byte(hop, b' ').is_some_and(|(_, by)| by.starts_with(PSEUDONYM_PREFIX))
     };
-    let (mut hops, mut has_proto, mut has_host) = (0, false, request.head.authority.is_empty());
     scratch.clear();
-    for (name, value) in fields.pairs() {
-        if name == b"via" {
-            hops += members(value).filter(is_node).count();
-        } else if name == b"x-forwarded-for" && !value.is_empty() {
-            scratch.extend_from_slice(value);
-            scratch.extend_from_slice(b", ");
-        }
-        has_proto |= name == b"x-forwarded-proto";
-        has_host |= name == b"x-forwarded-host";
+    for value in fields.all("x-forwarded-for").filter(|value| !value.is_empty()) {
+        scratch.extend_from_slice(value);
+        scratch.extend_from_slice(b", ");
     }
-    if hops >= PROXY_HOPS_MAX {
+    if fields.get("via").is_some()
+        && fields.all("via").flat_map(members).filter(is_node).count() >= PROXY_HOPS_MAX
+    {
         return Err(Failure::Loop);
     }
     // Many servers read only one line of `X-Forwarded-For`, so its lines are joined.
@@ -50,17 +45,19 @@ pub(crate) fn add_hop(
         fields.remove("x-forwarded-for");
     }
     write_address(client, scratch);
-    fields.add("x-forwarded-for", scratch);
+    fields.add_lowercase(b"x-forwarded-for", &[scratch]);
     let address = &scratch[earlier_bytes..];
     match client {
-        IpAddr::V4(_) => fields.add_parts(b"forwarded", &[b"for=", address, b";proto=http"]),
-        IpAddr::V6(_) => fields.add_parts(b"forwarded", &[b"for=\"[", address, b"]\";proto=http"]),
+        IpAddr::V4(_) => fields.add_lowercase(b"forwarded", &[b"for=", address, b";proto=http"]),
+        IpAddr::V6(_) => {
+            fields.add_lowercase(b"forwarded", &[b"for=\"[", address, b"]\";proto=http"])
+        }
     }
-    if !has_proto {
-        fields.add("x-forwarded-proto", b"http");
+    if fields.get("x-forwarded-proto").is_none() {
+        fields.add_lowercase(b"x-forwarded-proto", &[b"http"]);
     }
-    if !has_host {
-        fields.add("x-forwarded-host", request.head.authority.as_bytes());
+    if fields.get("x-forwarded-host").is_none() && !request.head.authority.is_empty() {
+        fields.add_lowercase(b"x-forwarded-host", &[request.head.authority.as_bytes()]);
     }
     add_via(fields, request.version, pseudonym);
     Ok(())
@@ -73,7 +70,7 @@ pub(crate) fn add_via(fields: &mut Fields, version: Version, pseudonym: &str) {
         Version::Http11 => b"1.1 ",
         Version::Http2 => b"2 ",
     };
-    fields.add_parts(b"via", &[version, pseudonym.as_bytes()]);
+    fields.add_lowercase(b"via", &[version, pseudonym.as_bytes()]);
 }
 
 /// Counts `Max-Forwards` down, or returns the response if it is 0 (RFC 9110, section 7.6.2).
@@ -97,8 +94,13 @@ fn write_address(address: IpAddr, out: &mut Vec<u8>) {
     match address {
         IpAddr::V4(address) => {
             for octet in address.octets() {
-                out.extend_from_slice(Digits::decimal(octet.into()).as_bytes());
-                out.push(b'.');
+                if octet >= 100 {
+                    out.push(b'0' + octet / 100);
+                }
+                if octet >= 10 {
+                    out.push(b'0' + octet / 10 % 10);
+                }
+                out.extend_from_slice(&[b'0' + octet % 10, b'.']);
             }
             out.pop();
         }

@@ -40,11 +40,17 @@ impl Schedule {
             Task::Exchange(index) => 2 * index as usize + 1,
         };
         if index >= self.slots.len() {
-            self.slots.resize(index + 1, Slot { timer: NEVER, is_queued: false });
+            self.add_slots(index + 1);
         }
         &mut self.slots[index]
     }
 
+    #[cold]
+    fn add_slots(&mut self, total: usize) {
+        self.slots.resize(total, Slot { timer: NEVER, is_queued: false });
+    }
+
+    #[inline]
     pub(crate) fn wake(&mut self, task: Task) {
         if !core::mem::replace(&mut self.slot(task).is_queued, true) {
             self.queue.push_back(task);

@@ -2,8 +2,10 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::iter::successors;
+use core::ops::Range;
 
-use crate::text::find_byte;
+use crate::text::{find_byte, skip_printable};
 
 /// Which bytes a token may contain.
 static IS_IN_TOKEN: [bool; 256] = {
@@ -21,14 +23,24 @@ static IS_IN_TOKEN: [bool; 256] = {
 /// Header or trailer fields, in their order. Names are in lower case.
 ///
 /// They are stored as lines of HTTP/1.1, so they take one allocation and are sent with one copy.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Fields(Vec<u8>);
+#[derive(Clone, Eq, Debug, Default)]
+pub struct Fields {
+    lines: Vec<u8>,
+    /// A Bloom filter of the names that were added. Most fields that a proxy looks for are absent.
+    filter: u64,
+}
+
+impl PartialEq for Fields {
+    fn eq(&self, other: &Fields) -> bool {
+        self.lines == other.lines
+    }
+}
 
 impl Fields {
     /// No fields, with room for lines of this size.
     #[inline]
     pub fn with_capacity(bytes: usize) -> Fields {
-        Fields(Vec::with_capacity(bytes))
+        Fields { lines: Vec::with_capacity(bytes), filter: 0 }
     }
 
     /// Whether this is a token (RFC 9110, section 5.6.2), as the names of fields and methods must be.
@@ -40,7 +52,7 @@ impl Fields {
     /// Whether this may be the value of a field: it has no control characters but tabs.
     #[inline]
     pub fn is_value(value: &[u8]) -> bool {
-        value.iter().all(|byte| *byte == b'\t' || !byte.is_ascii_control())
+        skip_printable(value).iter().all(|byte| *byte == b'\t' || !byte.is_ascii_control())
     }
 
     /// Adds a field. The caller has checked [`Fields::is_name`] and [`Fields::is_value`].
@@ -52,13 +64,27 @@ impl Fields {
     /// Adds a field whose value is the concatenation of `parts`.
     #[inline]
     pub fn add_parts(&mut self, name: &[u8], parts: &[&[u8]]) {
+        self.lines.extend(name.iter().map(u8::to_ascii_lowercase));
+        self.finish_line(name, parts);
+    }
+
+    /// The same for a name that is in lower case already.
+    #[inline(always)]
+    pub fn add_lowercase(&mut self, name: &[u8], parts: &[&[u8]]) {
+        debug_assert!(!name.iter().any(u8::is_ascii_uppercase));
+        self.lines.extend_from_slice(name);
+        self.finish_line(name, parts);
+    }
+
+    #[inline(always)]
+    fn finish_line(&mut self, name: &[u8], parts: &[&[u8]]) {
         debug_assert!(Fields::is_name(name) && parts.iter().all(|part| Fields::is_value(part)));
-        self.0.extend(name.iter().map(u8::to_ascii_lowercase));
-        self.0.extend_from_slice(b": ");
+        self.filter |= filter_bit(name);
+        self.lines.extend_from_slice(b": ");
         for part in parts {
-            self.0.extend_from_slice(part);
+            self.lines.extend_from_slice(part);
         }
-        self.0.extend_from_slice(b"\r\n");
+        self.lines.extend_from_slice(b"\r\n");
     }
 
     /// Replaces all fields with this name by one.
@@ -72,13 +98,17 @@ impl Fields {
     #[inline]
     pub fn remove(&mut self, name: &str) {
         let mut start = 0;
-        while let Some((other, _, bytes)) = first(&self.0[start..]) {
-            if other.eq_ignore_ascii_case(name.as_bytes()) {
-                self.0.drain(start..start + bytes);
-            } else {
-                start += bytes;
-            }
+        while let Some(line) = self.find(name, start) {
+            start = line.start;
+            self.lines.drain(line);
         }
+    }
+
+    /// The first line with this name, from the one at `start` on.
+    #[inline(always)]
+    fn find(&self, name: &str, start: usize) -> Option<Range<usize>> {
+        let may_exist = self.filter & filter_bit(name.as_bytes()) != 0;
+        if may_exist { find_line(&self.lines, name.as_bytes(), start) } else { None }
     }
 
     /// The names and values of all fields.
@@ -90,50 +120,70 @@ impl Fields {
     /// The same without the cost of checking that names are text.
     #[inline]
     pub fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
-        let mut rest = &self.0[..];
-        core::iter::from_fn(move || {
-            let (name, value, bytes) = first(rest)?;
-            rest = &rest[bytes..];
-            Some((name, value))
-        })
+        Pairs(&self.lines)
     }
 
     /// The values of all fields with this name.
     #[inline]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
-        self.pairs()
-            .filter(move |(other, _)| other.eq_ignore_ascii_case(name.as_bytes()))
-            .map(|(_, value)| value)
+        let lines = successors(self.find(name, 0), move |line| self.find(name, line.end));
+        lines.map(move |line| &self.lines[line.start + name.len() + 2..line.end - 2])
     }
 
     /// The value of the first field with this name.
     #[inline]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
-        self.pairs()
-            .find(|(other, _)| other.eq_ignore_ascii_case(name.as_bytes()))
-            .map(|(_, value)| value)
+        self.find(name, 0).map(|line| &self.lines[line.start + name.len() + 2..line.end - 2])
     }
 
     /// The fields as lines of HTTP/1.1.
     #[inline]
     pub fn as_lines(&self) -> &[u8] {
-        &self.0
+        &self.lines
     }
 
     /// The size of their allocation.
     #[inline]
     pub fn memory_bytes(&self) -> usize {
-        self.0.capacity()
+        self.lines.capacity()
     }
 }
 
-/// The name, the value and the size of the first line.
-#[inline]
-fn first(lines: &[u8]) -> Option<(&[u8], &[u8], usize)> {
-    let colon = lines.iter().position(|byte| *byte == b':')?;
-    let rest = &lines[colon + 2..];
-    let end = find_byte(rest, b'\r')?;
-    Some((&lines[..colon], &rest[..end], colon + end + 4))
+/// The bit of a name, in either case.
+#[inline(always)]
+fn filter_bit(name: &[u8]) -> u64 {
+    let letter = |byte: Option<&u8>| byte.map_or(0, |byte| usize::from(byte & 0x1f));
+    1 << ((name.len() + 3 * letter(name.first()) + 7 * letter(name.last())) % 64)
+}
+
+fn find_line(lines: &[u8], name: &[u8], mut start: usize) -> Option<Range<usize>> {
+    loop {
+        let rest = &lines[start..];
+        let line = &rest[..find_byte(rest, b'\n')? + 1];
+        let is_same = |(own, other): (&u8, &u8)| {
+            *own != b':' && (own == other || *own == other.to_ascii_lowercase())
+        };
+        if line.get(name.len()) == Some(&b':') && line.iter().zip(name).all(is_same) {
+            return Some(start..start + line.len());
+        }
+        start += line.len();
+    }
+}
+
+/// The names and values of lines.
+#[derive(Clone)]
+struct Pairs<'a>(&'a [u8]);
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = (&'a [u8], &'a [u8]);
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        let (name, rest) = self.0.split_at(find_byte(self.0, b':')?);
+        let end = find_byte(rest, b'\r')?;
+        self.0 = &rest[end + 2..];
+        Some((name, &rest[2..end]))
+    }
 }
 
 /// The head of a request. Its fields contain neither `Host`, nor hop-by-hop fields, nor those for framing.
@@ -176,4 +226,33 @@ pub struct ResponseHead {
     pub status: u16,
     /// The fields.
     pub fields: Fields,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_found_by_their_whole_name_in_any_case() {
+        let mut fields = Fields::default();
+        for (name, value) in [("A", "b: c"), ("aa", "1"), ("a", ""), ("a--b", "2")] {
+            fields.add(name, value.as_bytes());
+        }
+        assert!(fields.all("A").eq([&b"b: c"[..], b""]));
+        assert_eq!(["a: b", "b", ""].map(|name| fields.get(name)), [None; 3]);
+        fields.remove("a");
+        assert!(fields.iter().eq([("aa", &b"1"[..]), ("a--b", b"2")]));
+        ["AA", "a--B"].into_iter().for_each(|name| fields.remove(name));
+        assert_eq!(fields, Fields::default());
+    }
+
+    #[test]
+    fn control_characters_are_found_anywhere_in_a_value() {
+        for (byte, at) in (0..=255).flat_map(|byte| (0..20).map(move |at| (byte, at))) {
+            for mut value in [[b' '; 20], [b'~'; 20], [0xff; 20]] {
+                value[at] = byte;
+                assert_eq!(Fields::is_value(&value), byte == b'\t' || !byte.is_ascii_control());
+            }
+        }
+    }
 }

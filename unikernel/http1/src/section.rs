@@ -120,6 +120,7 @@ impl<'a> Section<'a> {
         }
     }
 
+    #[inline(never)]
     fn add_codings(&mut self, list: &[u8], role: Role) -> Result<(), Invalid> {
         let is_chunked = |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked");
         match role {
@@ -139,6 +140,7 @@ impl<'a> Section<'a> {
         Ok(())
     }
 
+    #[inline(never)]
     fn add_option(&mut self, option: &'a [u8], role: Role) -> Result<(), Invalid> {
         if option.eq_ignore_ascii_case(b"keep-alive") {
             self.wants_keep_alive = true;

@@ -1,9 +1,23 @@
 //! Searching, reading and writing the text of heads, without the cost of `core::fmt`.
 
+const ONES: u64 = u64::from_le_bytes([1; 8]);
+
+/// Skips eight bytes at a time while they are all printable ASCII.
+#[inline]
+pub(crate) fn skip_printable(mut bytes: &[u8]) -> &[u8] {
+    while let Some((word, rest)) = bytes.split_first_chunk() {
+        let word = u64::from_le_bytes(*word);
+        if (word.wrapping_sub(ONES * 0x20) | word.wrapping_add(ONES)) & (ONES << 7) != 0 {
+            break;
+        }
+        bytes = rest;
+    }
+    bytes
+}
+
 /// The position of the first `wanted`. It looks at eight bytes at a time.
 #[inline]
 pub fn find_byte(bytes: &[u8], wanted: u8) -> Option<usize> {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
     let (words, rest) = bytes.as_chunks::<8>();
     for (index, word) in words.iter().enumerate() {
         let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(wanted));

@@ -5,6 +5,9 @@ use alloc::vec::Vec;
 /// The smallest allocation. It has room for a few small frames.
 const CAPACITY_MIN_BYTES: usize = 128;
 
+/// The most room that is allocated for further frames.
+const SPARE_MAX_BYTES: usize = 4 * 1_024;
+
 /// An allocation up to this size is not worth shrinking.
 const SHRINK_MIN_BYTES: usize = 512;
 
@@ -27,15 +30,30 @@ impl Buffer {
     }
 
     /// Adds bytes at the back.
+    #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         if bytes.len() > self.bytes.capacity() - self.bytes.len() {
-            self.bytes.drain(..self.start);
-            self.start = 0;
-            // Growing by a quarter is still amortized, and wastes less than doubling.
-            let additional = bytes.len().max(self.bytes.len() / 4).max(CAPACITY_MIN_BYTES);
-            self.bytes.reserve_exact(additional);
+            self.grow(bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// The allocation, to append about this many bytes to. If it grows, it gets room for further frames.
+    #[inline]
+    pub fn tail(&mut self, bytes: usize) -> &mut Vec<u8> {
+        if bytes > self.bytes.capacity() - self.bytes.len() {
+            self.grow(bytes + (2 * self.len()).min(SPARE_MAX_BYTES));
+        }
+        &mut self.bytes
+    }
+
+    #[inline(never)]
+    fn grow(&mut self, bytes: usize) {
+        if self.start > 0 {
+            self.bytes.drain(..core::mem::take(&mut self.start));
+        }
+        // Growing by a quarter is still amortized, and wastes less than doubling.
+        self.bytes.reserve_exact(bytes.max(self.bytes.len() / 4).max(CAPACITY_MIN_BYTES));
     }
 
     /// Removes up to this many bytes at the front, and returns how many it has removed.

@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::cell::Cell;
 
 use base::limits::PROXY_HEAD_MAX_BYTES;
 
@@ -49,11 +50,16 @@ pub struct Connection {
     /// A field block that waits for `CONTINUATION` frames.
     pub(super) block: Option<Block>,
     pub(super) decoder: Decoder,
+    pub(super) last_fields_bytes: usize,
     pub(super) allowance: Allowance,
     pub(super) output: Buffer,
     pub(super) events: VecDeque<Event>,
+    /// The size of the heads that have joined the events since there were none.
+    pub(super) event_bytes: usize,
     /// In the order of their identifiers.
-    pub(super) streams: Vec<Stream>,
+    pub(super) streams: VecDeque<Stream>,
+    /// The position of the stream that was last looked for.
+    last_found: Cell<usize>,
     /// The highest stream that the client has opened.
     pub(super) last_opened: StreamId,
     /// The highest stream that we have accepted as a server.
@@ -120,7 +126,10 @@ impl Connection {
             allowance: Allowance::new(),
             output: Buffer::default(),
             events: VecDeque::new(),
-            streams: Vec::new(),
+            streams: VecDeque::new(),
+            last_found: Cell::new(0),
+            event_bytes: 0,
+            last_fields_bytes: 0,
             last_opened: CONNECTION,
             last_accepted: CONNECTION,
             last_sender: CONNECTION,
@@ -191,25 +200,32 @@ impl Connection {
     }
 
     /// The next event.
+    #[inline]
     pub fn poll_event(&mut self) -> Option<Event> {
-        let Some(event) = self.events.pop_front() else {
-            if self.streams.is_empty() {
-                self.events = VecDeque::new();
-            }
-            return None;
-        };
-        if let Event::Readable(id) | Event::Writable(id) = event
-            && let Some(index) = self.find(id)
-        {
-            match event {
-                Event::Readable(_) => self.streams[index].is_readable_queued = false,
-                _ => self.streams[index].is_writable_queued = false,
+        while let Some(&Event::Readable(id)) = self.events.front() {
+            self.events.pop_front();
+            let Some(index) = self.find(id) else { continue };
+            let stream = &mut self.streams[index];
+            stream.is_readable_queued = false;
+            // The owner often reads the body together with the head.
+            if stream.data.len() > 0 || stream.end.is_some() {
+                return Some(Event::Readable(id));
             }
         }
-        Some(event)
+        match self.events.front() {
+            Some(&Event::Writable(id)) if let Some(index) = self.find(id) => {
+                self.streams[index].is_writable_queued = false
+            }
+            None if self.streams.is_empty() || self.events.capacity() > 4 => {
+                self.events = VecDeque::new()
+            }
+            _ => {}
+        }
+        self.events.pop_front()
     }
 
     /// The data that has arrived on a stream and is not yet consumed.
+    #[inline]
     pub fn data(&self, stream: StreamId) -> &[u8] {
         self.find(stream).map_or(&[], |index| self.streams[index].data.as_slice())
     }
@@ -279,7 +295,7 @@ impl Connection {
     /// If it is not, which is a bug.
     pub fn check_invariants(&self) {
         assert!(self.streams.len() <= self.own_streams_max);
-        assert!(self.streams.is_sorted_by(|left, right| left.id < right.id));
+        assert!(self.streams.iter().is_sorted_by(|left, right| left.id < right.id));
         let sum = |bytes: fn(&Stream) -> usize| self.streams.iter().map(bytes).sum::<usize>();
         assert!(self.buffered_bytes == sum(|stream| stream.data.len()));
         assert!(self.allocated_bytes == sum(|stream| stream.data.memory_bytes()));
@@ -296,8 +312,25 @@ impl Connection {
         }
     }
 
+    #[inline(always)]
     pub(super) fn find(&self, id: StreamId) -> Option<usize> {
-        self.streams.binary_search_by_key(&id, |stream| stream.id).ok()
+        let last = self.last_found.get();
+        if self.streams.get(last).is_some_and(|it| it.id == id) {
+            Some(last)
+        } else {
+            self.search(id)
+        }
+    }
+
+    #[inline(never)]
+    fn search(&self, id: StreamId) -> Option<usize> {
+        // Streams mostly end in their order, which leaves no gaps.
+        let mut index = (id.0.checked_sub(self.streams.front()?.id.0)? / 2) as usize;
+        if self.streams.get(index).is_none_or(|stream| stream.id != id) {
+            index = self.streams.binary_search_by_key(&id, |stream| stream.id).ok()?;
+        }
+        self.last_found.set(index);
+        Some(index)
     }
 
     /// Finds the stream of a received frame, unless it is gone.
@@ -350,7 +383,7 @@ impl Connection {
 
     /// Forgets a stream and its data.
     pub(super) fn remove(&mut self, index: usize) {
-        let stream = self.streams.remove(index);
+        let Some(stream) = self.streams.remove(index) else { return };
         self.buffered_bytes -= stream.data.len();
         self.allocated_bytes -= stream.data.memory_bytes();
         self.trailer_bytes -= stream.trailer_bytes();
@@ -394,6 +427,7 @@ impl Connection {
         self.allowance.spend()
     }
 
+    #[inline]
     pub(super) fn return_stream_credit(&mut self, index: usize) {
         if let Some(credit) = self.streams[index].take_credit(self.own_stream_window) {
             self.write(kind::WINDOW_UPDATE, 0, self.streams[index].id, &credit.to_be_bytes());

@@ -140,9 +140,16 @@ pub fn read_u32(bytes: &[u8]) -> u32 {
 
 /// Appends a frame, whose payload has at most [`PAYLOAD_MAX_BYTES`].
 pub fn write(output: &mut Buffer, kind: u8, flags: u8, stream: StreamId, payload: &[u8]) {
-    let [_, high, middle, low] = (payload.len() as u32).to_be_bytes();
+    let tail = output.tail(HEADER_BYTES + payload.len());
+    tail.extend_from_slice(&encode_header(kind, flags, stream, payload.len()));
+    tail.extend_from_slice(payload);
+}
+
+/// The header of a frame with a payload of this length.
+#[inline]
+pub fn encode_header(kind: u8, flags: u8, stream: StreamId, length: usize) -> [u8; HEADER_BYTES] {
+    let [_, high, middle, low] = (length as u32).to_be_bytes();
     let mut header = [high, middle, low, kind, flags, 0, 0, 0, 0];
     header[5..].copy_from_slice(&stream.0.to_be_bytes());
-    output.push(&header);
-    output.push(payload);
+    header
 }

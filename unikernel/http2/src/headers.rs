@@ -23,6 +23,9 @@ pub const INTERIM_RESPONSES_MAX: u8 = 16;
 /// Maximum size of the trailers that wait for the owner on all streams. No window limits them.
 pub const WAITING_TRAILERS_MAX_BYTES: usize = 2 * PROXY_HEAD_MAX_BYTES;
 
+/// A head gets room for the fields of the one before it, up to this size.
+const EXPECTED_FIELDS_MAX_BYTES: usize = 512;
+
 /// A field block that spans several frames.
 pub struct Block {
     /// The header of its first frame.
@@ -77,28 +80,32 @@ impl Connection {
         if self.role == Role::Server && id > self.last_opened && !id.0.is_multiple_of(2) {
             self.closed.note_opened(self.last_opened, id);
             self.last_opened = id;
-            let message = self.decode(block, Section::Request)?;
+            let mut message =
+                Message::new(Section::Request, self.head_max_bytes, self.last_fields_bytes);
+            self.decode(block, &mut message)?;
             return self.receive_request(id, message, body);
         }
         let Some(index) = self.find_opened(id)? else {
-            self.decoder.decode(block, &mut |_, _| {})?;
+            self.decoder.decode(block, &mut |_, _, _| {})?;
             self.receive_on_closed(header)?;
             return self.allowance.spend();
         };
         let result = if self.streams[index].receiving == Phase::Head {
-            let message = self.decode(block, Section::Response)?;
+            let mut message =
+                Message::new(Section::Response, self.head_max_bytes, self.last_fields_bytes);
+            self.decode(block, &mut message)?;
             self.receive_response(index, message, body)
         } else {
-            let message = self.decode(block, Section::Trailers)?;
+            let mut message =
+                Message::new(Section::Trailers, self.head_max_bytes, self.last_fields_bytes);
+            self.decode(block, &mut message)?;
             self.receive_trailers(index, message, body)
         };
         result.or_else(|code| self.fail_stream(index, code))
     }
 
-    fn decode(&mut self, block: &[u8], section: Section) -> Result<Message, Error> {
-        let mut message = Message::new(section, self.head_max_bytes);
-        self.decoder.decode(block, &mut |name, value| message.add(name, value))?;
-        Ok(message)
+    fn decode(&mut self, block: &[u8], message: &mut Message) -> Result<(), Error> {
+        self.decoder.decode(block, &mut |name, value, kind| message.add(name, value, kind))
     }
 
     fn receive_request(&mut self, id: StreamId, message: Message, body: Body) -> Result<(), Error> {
@@ -119,7 +126,12 @@ impl Connection {
             return self.reject(id, code);
         }
         self.last_accepted = id;
-        self.streams.push(stream);
+        self.streams.push_back(stream);
+        self.event_bytes += head.method.len()
+            + head.authority.len()
+            + head.target.len()
+            + head.fields.memory_bytes();
+        self.last_fields_bytes = head.fields.as_lines().len().min(EXPECTED_FIELDS_MAX_BYTES);
         self.events.push_back(Event::Request { stream: id, head, content_length, is_end });
         Ok(())
     }
@@ -168,6 +180,8 @@ impl Connection {
                 stream.receive_end()?;
             }
         }
+        self.event_bytes += head.fields.memory_bytes();
+        self.last_fields_bytes = head.fields.as_lines().len().min(EXPECTED_FIELDS_MAX_BYTES);
         self.events.push_back(Event::Response { stream: stream.id, head, content_length, is_end });
         self.remove_if_finished(index);
         Ok(())

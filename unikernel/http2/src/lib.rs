@@ -45,6 +45,7 @@ mod buffer;
 mod closed;
 mod connection;
 mod control;
+mod field;
 mod frame;
 mod headers;
 mod hpack;
@@ -75,6 +76,12 @@ pub struct StreamId(u32);
 impl StreamId {
     /// The first stream that a client opens.
     pub const FIRST: StreamId = StreamId(1);
+
+    /// 1 for that one, 2 for the next, and so on.
+    #[inline]
+    pub fn ordinal(self) -> u32 {
+        self.0.div_ceil(2)
+    }
 }
 
 /// Whether a message goes on after its head.

@@ -8,6 +8,8 @@ use alloc::vec::Vec;
 use base::limits::PROXY_FIELDS_MAX;
 use http1::{Fields, RequestHead, ResponseHead};
 
+use super::field::Kind;
+
 /// What a field block is expected to be.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Section {
@@ -37,10 +39,10 @@ pub struct Message {
     /// The number of regular fields. All cookies count as one.
     count: usize,
     method: Option<String>,
-    scheme: Option<String>,
+    has_scheme: bool,
     authority: Option<String>,
     path: Option<String>,
-    status: Option<String>,
+    status: Option<u16>,
     host: Option<String>,
     content_length: Option<u64>,
     cookies: Option<Vec<u8>>,
@@ -48,29 +50,35 @@ pub struct Message {
 }
 
 impl Message {
-    /// A message without fields.
-    pub fn new(section: Section, max_bytes: usize) -> Message {
+    /// A message without fields. Those of a head will take about `expected_bytes`.
+    pub fn new(section: Section, max_bytes: usize, expected_bytes: usize) -> Message {
         Message {
             section,
             defect: None,
             room_bytes: max_bytes,
             count: 0,
             method: None,
-            scheme: None,
+            has_scheme: false,
             authority: None,
             path: None,
             status: None,
             host: None,
             content_length: None,
             cookies: None,
-            fields: Fields::default(),
+            // With room for the fields that a proxy adds.
+            fields: Fields::with_capacity(match section {
+                Section::Request => expected_bytes + 144,
+                Section::Response => expected_bytes + 40,
+                Section::Trailers => 56,
+            }),
         }
     }
 
     /// Adds the next field of the block.
-    pub fn add(&mut self, name: &[u8], value: &[u8]) {
+    #[inline(always)]
+    pub fn add(&mut self, name: &[u8], value: &[u8], kind: Kind) {
         if self.defect.is_none() {
-            self.defect = self.try_add(name, value).err();
+            self.defect = self.try_add(name, value, kind).err();
         }
     }
 
@@ -81,14 +89,12 @@ impl Message {
         if method == "CONNECT" {
             return Err(Defect::Connect);
         }
-        let (scheme, target) = self.scheme.zip(self.path).ok_or(Defect::Malformed)?;
+        let target = self.path.filter(|_| self.has_scheme).ok_or(Defect::Malformed)?;
         if let (Some(authority), Some(host)) = (&self.authority, &self.host) {
             require(authority.eq_ignore_ascii_case(host))?;
         }
         let authority = self.authority.or(self.host).unwrap_or_default();
-        require(Fields::is_name(method.as_bytes()) && Fields::is_name(scheme.as_bytes()))?;
-        require(http1::is_authority(authority.as_bytes()))?;
-        require(is_path(&target) || (target == "*" && method == "OPTIONS"))?;
+        require(target != "*" || method == "OPTIONS")?;
         if let Some(cookies) = self.cookies {
             self.fields.add("cookie", cookies.trim_ascii());
         }
@@ -98,8 +104,7 @@ impl Message {
     /// The head of a response, and its content length.
     pub fn into_response(self) -> Result<(ResponseHead, Option<u64>), Defect> {
         self.defect.map_or(Ok(()), Err)?;
-        let digits = self.status.filter(|digits| digits.len() == 3).ok_or(Defect::Malformed)?;
-        let status = parse_decimal(digits.as_bytes())? as u16;
+        let status = self.status.ok_or(Defect::Malformed)?;
         // HTTP/2 cannot switch protocols.
         require(status >= 100 && status != 101)?;
         Ok((ResponseHead { status, fields: self.fields }, self.content_length))
@@ -110,14 +115,14 @@ impl Message {
         self.defect.map_or(Ok(self.fields), Err)
     }
 
-    fn try_add(&mut self, name: &[u8], value: &[u8]) -> Result<(), Defect> {
+    #[inline(always)]
+    fn try_add(&mut self, name: &[u8], value: &[u8], kind: Kind) -> Result<(), Defect> {
         self.room_bytes =
             self.room_bytes.checked_sub(name.len() + value.len() + 4).ok_or(Defect::TooLarge)?;
-        require(Fields::is_value(value) && value.trim_ascii().len() == value.len())?;
         if name.starts_with(b":") {
-            return self.add_pseudo(name, value);
+            return self.add_pseudo(value, kind);
         }
-        if let (b"cookie", Some(cookies)) = (name, &mut self.cookies) {
+        if let (Kind::Cookie, Some(cookies)) = (kind, &mut self.cookies) {
             cookies.extend_from_slice(b"; ");
             cookies.extend_from_slice(value);
             return Ok(());
@@ -126,60 +131,45 @@ impl Message {
         if self.count > PROXY_FIELDS_MAX {
             return Err(Defect::TooLarge);
         }
-        require(Fields::is_name(name) && !name.iter().any(u8::is_ascii_uppercase))?;
-        self.add_regular(text(name)?, value)
+        match (kind, self.section) {
+            (Kind::Invalid, _)
+            | (Kind::ContentLength | Kind::Host, Section::Trailers)
+            | (Kind::Te, Section::Response | Section::Trailers) => return Err(Defect::Malformed),
+            (Kind::ContentLength, _) => {
+                let length = parse_decimal(value)?;
+                require(*self.content_length.get_or_insert(length) == length)?;
+            }
+            (Kind::Host, Section::Request) => require(
+                http1::is_authority(value) && self.host.replace(text(value)?.into()).is_none(),
+            )?,
+            (Kind::Cookie, Section::Request) => self.cookies = Some(value.to_vec()),
+            (Kind::Dropped, _) => {}
+            _ => self.fields.add_lowercase(name, &[value]),
+        }
+        Ok(())
     }
 
-    fn add_pseudo(&mut self, name: &[u8], value: &[u8]) -> Result<(), Defect> {
+    #[inline]
+    fn add_pseudo(&mut self, value: &[u8], kind: Kind) -> Result<(), Defect> {
         require(self.count == 0)?;
-        let slot = match (self.section, name) {
-            (Section::Request, b":method") => &mut self.method,
-            (Section::Request, b":scheme") => &mut self.scheme,
-            (Section::Request, b":authority") => &mut self.authority,
-            (Section::Request, b":path") => &mut self.path,
-            (Section::Response, b":status") => &mut self.status,
+        let slot = match (self.section, kind) {
+            (Section::Request, Kind::Method) => &mut self.method,
+            (Section::Request, Kind::Authority) => &mut self.authority,
+            (Section::Request, Kind::Path) => &mut self.path,
+            (Section::Request, Kind::Scheme) => {
+                return require(!core::mem::replace(&mut self.has_scheme, true));
+            }
+            (Section::Response, Kind::Status) => {
+                return require(self.status.replace(parse_decimal(value)? as u16).is_none());
+            }
             _ => return Err(Defect::Malformed),
         };
         require(slot.replace(text(value)?.into()).is_none())
     }
-
-    fn add_regular(&mut self, name: &str, value: &[u8]) -> Result<(), Defect> {
-        require(!is_connection_specific(name, value))?;
-        match (self.section, name) {
-            (Section::Trailers, "content-length" | "host") => return Err(Defect::Malformed),
-            (_, "content-length") => {
-                let length = parse_decimal(value)?;
-                require(*self.content_length.get_or_insert(length) == length)?;
-            }
-            (Section::Request, "host") => {
-                require(self.host.replace(text(value)?.into()).is_none())?
-            }
-            (Section::Request, "cookie") => self.cookies = Some(value.to_vec()),
-            (Section::Response | Section::Trailers, "te") => return Err(Defect::Malformed),
-            _ if http1::is_for_proxy(name.as_bytes()) => {}
-            _ => self.fields.add(name, value),
-        }
-        Ok(())
-    }
-}
-
-/// Whether HTTP/2 forbids this field because it describes a connection of HTTP/1.1.
-pub fn is_connection_specific(name: &str, value: &[u8]) -> bool {
-    match name {
-        "connection" | "keep-alive" | "proxy-connection" | "transfer-encoding" | "upgrade" => true,
-        "te" => !value.eq_ignore_ascii_case(b"trailers"),
-        _ => false,
-    }
-}
-
-/// Whether a valid field value is an absolute path with an optional query.
-fn is_path(target: &str) -> bool {
-    target.starts_with('/') && !target.bytes().any(|byte| matches!(byte, b' ' | b'\t' | b'#'))
 }
 
 fn parse_decimal(digits: &[u8]) -> Result<u64, Defect> {
-    require(digits.iter().all(u8::is_ascii_digit))?;
-    text(digits)?.parse().map_err(|_| Defect::Malformed)
+    http1::text::parse_decimal(digits).ok_or(Defect::Malformed)
 }
 
 fn text(bytes: &[u8]) -> Result<&str, Defect> {

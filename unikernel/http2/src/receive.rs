@@ -9,8 +9,10 @@ use super::stream::{STREAM_WINDOW, Width};
 use super::{Error, ErrorCode, Event};
 use http1::Fields;
 
-/// Nothing is received while this many events wait. It is small because each may hold a head.
-pub const EVENTS_PAUSE: usize = 8;
+/// Nothing is received while this many events wait …
+pub const EVENTS_PAUSE: usize = 32;
+/// … or heads of this size.
+const EVENTS_PAUSE_BYTES: usize = 32 * 1_024;
 
 /// What the next received byte belongs to.
 #[derive(Clone, Copy)]
@@ -39,6 +41,11 @@ impl Connection {
     /// it has polled the events, or sent output. After a failure, all bytes are taken and dropped.
     pub fn receive(&mut self, bytes: &[u8], now: Instant) -> usize {
         self.allowance.refill(now);
+        if self.events.is_empty() {
+            self.event_bytes = 0;
+            // A head or a small message takes about 32 bytes.
+            self.events.reserve((bytes.len() / 32).min(EVENTS_PAUSE));
+        }
         let mut rest = bytes;
         while !self.has_failed && !rest.is_empty() && self.can_receive() {
             if let Err(error) = self.receive_part(&mut rest) {
@@ -54,6 +61,7 @@ impl Connection {
     pub fn can_receive(&self) -> bool {
         self.has_failed
             || (self.events.len() < EVENTS_PAUSE
+                && (self.event_bytes < EVENTS_PAUSE_BYTES || self.events.is_empty())
                 && self.output.len() < OUTPUT_PAUSE_BYTES
                 && !self.is_held())
     }
@@ -89,6 +97,12 @@ impl Connection {
                     self.input = Input::Preface(missing);
                 }
                 Ok(())
+            }
+            Input::Header { filled: 0, .. }
+                if let Some((bytes, after)) = rest.split_first_chunk() =>
+            {
+                *rest = after;
+                self.start_frame(Header::decode(*bytes))
             }
             Input::Header { mut bytes, filled } => {
                 let part = take(rest, HEADER_BYTES - filled);

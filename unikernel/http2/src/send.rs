@@ -1,13 +1,13 @@
 //! Turns heads, data and ends into frames, within the peer's windows and the limits of the output.
 
-use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::connection::{CONNECTION_WINDOW, Connection, Role};
-use super::frame::{self, CONNECTION, PAYLOAD_MAX_BYTES, flag, kind};
-use super::message::is_connection_specific;
+use super::field::is_connection_specific;
+use super::frame::{self, CONNECTION, HEADER_BYTES, PAYLOAD_MAX_BYTES, flag, kind};
 use super::stream::{Phase, STREAM_WINDOW, Stream};
 use super::{Body, ErrorCode, StreamId, hpack};
+use http1::text::Digits;
 use http1::{Fields, RequestHead, ResponseHead};
 
 /// No stream is opened while this much output waits.
@@ -73,26 +73,40 @@ impl Connection {
         content_length: Option<u64>,
         body: Body,
     ) -> Option<StreamId> {
+        self.send_request_with(head, content_length, body, false)
+    }
+
+    /// The same, with `TE: trailers` if the client `accepts_trailers`.
+    pub fn send_request_with(
+        &mut self,
+        head: &RequestHead,
+        content_length: Option<u64>,
+        body: Body,
+        accepts_trailers: bool,
+    ) -> Option<StreamId> {
         if !self.can_open() {
             return None;
         }
         let id = StreamId((self.last_opened.0 + 1) | 1);
         self.last_opened = id;
-        let mut block = self.start_block(&head.fields);
-        hpack::encode(&mut block, ":method", head.method.as_bytes());
-        hpack::encode(&mut block, ":scheme", b"http");
-        if !head.authority.is_empty() {
-            hpack::encode(&mut block, ":authority", head.authority.as_bytes());
-        }
-        hpack::encode(&mut block, ":path", head.target.as_bytes());
-        encode_fields(&mut block, &head.fields, content_length);
-        self.write_block(id, &block, body);
+        self.write_block(id, body, &head.fields, |block| {
+            hpack::encode(block, b":method", head.method.as_bytes());
+            hpack::encode(block, b":scheme", b"http");
+            if !head.authority.is_empty() {
+                hpack::encode(block, b":authority", head.authority.as_bytes());
+            }
+            hpack::encode(block, b":path", head.target.as_bytes());
+            encode_fields(block, &head.fields, content_length);
+            if accepts_trailers {
+                hpack::encode(block, b"te", b"trailers");
+            }
+        });
         self.allowance.earn();
 
         let mut stream = Stream::new(id, self.peer_stream_window);
         stream.sending = phase_after_head(body);
         stream.expected_bytes = (head.method == "HEAD").then_some(0);
-        self.streams.push(stream);
+        self.streams.push_back(stream);
         Some(id)
     }
 
@@ -183,9 +197,9 @@ impl Connection {
             } else if self.reset_if_congested(index) {
                 return;
             } else {
-                let mut block = self.start_block(trailers);
-                encode_fields(&mut block, trailers, None);
-                self.write_block(stream, &block, Body::None);
+                self.write_block(stream, Body::None, trailers, |block| {
+                    encode_fields(block, trailers, None);
+                });
             }
         }
         self.streams[index].sending = Phase::Ended;
@@ -259,15 +273,6 @@ impl Connection {
         is_congested
     }
 
-    /// An empty block with room for these fields and some pseudo-header fields.
-    fn start_block(&mut self, fields: &Fields) -> Vec<u8> {
-        let mut block = Vec::with_capacity(fields.as_lines().len() + 128);
-        if !core::mem::replace(&mut self.has_sent_block, true) {
-            block.push(hpack::DISABLE_TABLE);
-        }
-        block
-    }
-
     pub(super) fn write_response(
         &mut self,
         stream: StreamId,
@@ -275,16 +280,45 @@ impl Connection {
         content_length: Option<u64>,
         body: Body,
     ) {
-        let mut block = self.start_block(&head.fields);
-        let digits = [100, 10, 1].map(|unit| b'0' + (head.status / unit % 10) as u8);
-        hpack::encode(&mut block, ":status", &digits);
-        encode_fields(&mut block, &head.fields, content_length);
-        self.write_block(stream, &block, body);
+        self.write_block(stream, body, &head.fields, |block| {
+            let digits = [100, 10, 1].map(|unit| b'0' + (head.status / unit % 10) as u8);
+            hpack::encode(block, b":status", &digits);
+            encode_fields(block, &head.fields, content_length);
+        });
     }
 
-    fn write_block(&mut self, stream: StreamId, mut block: &[u8], body: Body) {
+    /// Appends the block that `encode` makes of these fields and a few others.
+    #[inline(always)]
+    fn write_block(
+        &mut self,
+        stream: StreamId,
+        body: Body,
+        fields: &Fields,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
+        if self.has_failed {
+            return;
+        }
+        let output = self.output.tail(fields.as_lines().len() + 128);
+        let header = output.len()..output.len() + HEADER_BYTES;
+        output.extend_from_slice(&[0; HEADER_BYTES]);
+        if !core::mem::replace(&mut self.has_sent_block, true) {
+            output.push(hpack::DISABLE_TABLE);
+        }
+        encode(output);
+        let length = output.len() - header.end;
+        let flags = if body == Body::None { flag::END_STREAM } else { 0 };
+        if length > PAYLOAD_MAX_BYTES {
+            let frame = output.split_off(header.start);
+            return self.write_long_block(stream, flags, &frame[HEADER_BYTES..]);
+        }
+        let flags = flags | flag::END_HEADERS;
+        output[header].copy_from_slice(&frame::encode_header(kind::HEADERS, flags, stream, length));
+    }
+
+    #[cold]
+    fn write_long_block(&mut self, stream: StreamId, mut flags: u8, mut block: &[u8]) {
         let mut kind = kind::HEADERS;
-        let mut flags = if body == Body::None { flag::END_STREAM } else { 0 };
         while block.len() > PAYLOAD_MAX_BYTES {
             self.write(kind, flags, stream, &block[..PAYLOAD_MAX_BYTES]);
             (kind, flags, block) = (kind::CONTINUATION, 0, &block[PAYLOAD_MAX_BYTES..]);
@@ -320,11 +354,12 @@ fn phase_after_head(body: Body) -> Phase {
 
 /// Appends the regular fields, without what HTTP/1.1 tolerates and HTTP/2 forbids.
 fn encode_fields(block: &mut Vec<u8>, fields: &Fields, content_length: Option<u64>) {
-    for (name, value) in fields.iter().filter(|(name, value)| !is_connection_specific(name, value))
-    {
-        hpack::encode(block, name, value.trim_ascii());
+    for (name, value) in fields.pairs() {
+        if !is_connection_specific(name, value) {
+            hpack::encode(block, name, value.trim_ascii());
+        }
     }
     if let Some(length) = content_length {
-        hpack::encode(block, "content-length", length.to_string().as_bytes());
+        hpack::encode(block, b"content-length", Digits::decimal(length).as_bytes());
     }
 }

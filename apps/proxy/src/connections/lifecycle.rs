@@ -181,7 +181,9 @@ impl Connection {
 
     fn read_request(&mut self, io: &mut Io) -> Next {
         let invalid = match self.serial.read_request(&self.socket, io) {
-            Ok(Some(Opening::Request(request))) => return Next::Serve(0, Demand::Request(request)),
+            Ok(Some(Opening::Request(request))) => {
+                return Next::Serve(0, Demand::Request(Box::new(request)));
+            }
             Ok(Some(Opening::EmptyLine)) if io.now >= self.deadline => return Next::Close,
             Ok(Some(Opening::EmptyLine)) => return Next::Again,
             Ok(Some(Opening::Preface)) => {

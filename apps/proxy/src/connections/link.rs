@@ -55,6 +55,7 @@ impl Connections {
     }
 
     /// Names the task that is woken for the link of an arrival.
+    #[inline]
     pub(crate) fn set_owner(&mut self, link: Link, owner: Task) {
         match &mut self.linked(link).phase {
             Phase::Multiplexed(multiplexed) => multiplexed.set_owner(link.key, owner),
@@ -68,6 +69,7 @@ impl Connections {
     }
 
     /// Whether a request can be sent to the instance yet.
+    #[inline]
     pub(crate) fn is_open(&mut self, link: Link) -> Result<bool, Broken> {
         let Connection { socket, phase, .. } = self.linked(link);
         match phase {
@@ -82,6 +84,7 @@ impl Connections {
     }
 
     /// Whether the peer has reset the link. One that has only closed its side still listens.
+    #[inline]
     pub(crate) fn is_reset(&mut self, link: Link) -> bool {
         let Connection { socket, phase, .. } = self.linked(link);
         match phase {
@@ -91,6 +94,7 @@ impl Connections {
     }
 
     /// Whether a peer in HTTP/1 has closed its side of the connection.
+    #[inline]
     pub(crate) fn has_peer_closed(&mut self, link: Link, io: &mut Io) -> bool {
         let Connection { socket, phase, .. } = self.linked(link);
         matches!(phase, Phase::Busy(_)) && io.network.has_peer_closed(socket.id)
@@ -108,6 +112,7 @@ impl Connections {
     }
 
     /// The next head of a response, interim or final.
+    #[inline]
     pub(crate) fn read_response(
         &mut self,
         link: Link,

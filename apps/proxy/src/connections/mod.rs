@@ -57,10 +57,11 @@ pub(crate) struct Arrival {
     pub demand: Demand,
 }
 
+/// Requests are boxed because they pass through many hands.
 pub(crate) enum Demand {
-    Request(Request),
+    Request(Box<Request>),
     /// A request that has waited for memory in vain.
-    Overdue(Request),
+    Overdue(Box<Request>),
     /// A TCP connection, with the server name of its TLS handshake.
     Connection(Option<String>),
     Invalid(Invalid),

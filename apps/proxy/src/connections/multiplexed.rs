@@ -1,5 +1,6 @@
 //! A connection that carries many exchanges at once, in HTTP/2.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -130,6 +131,11 @@ impl Multiplexed {
         if self.streams.get(guess).is_some_and(|stream| stream.key == key) {
             return Some(guess);
         }
+        self.search(key)
+    }
+
+    #[inline(never)]
+    fn search(&self, key: u32) -> Option<usize> {
         self.streams.binary_search_by_key(&key, |stream| stream.key).ok()
     }
 
@@ -155,12 +161,13 @@ impl Multiplexed {
 
     /// Wakes the owner of the stream that an event is about.
     fn notify(&mut self, id: http2::StreamId, io: &mut Io) -> Option<&mut Stream> {
-        // The streams of a client are in order. Those to an instance are few, and usually are.
+        // Streams get their IDs in the order of their keys, unless one to an instance has given up before.
+        let has_id = |position: &usize| self.streams[*position].id == Some(id);
         let position = self
-            .streams
-            .binary_search_by_key(&Some(id), |stream| stream.id)
-            .ok()
-            .or_else(|| self.streams.iter().position(|stream| stream.id == Some(id)))?;
+            .position(id.ordinal().min(self.last_key))
+            .filter(has_id)
+            .or_else(|| self.streams.binary_search_by_key(&Some(id), |stream| stream.id).ok())
+            .or_else(|| (0..self.streams.len()).find(has_id))?;
         let stream = &mut self.streams[position];
         io.schedule.wake(stream.owner);
         Some(stream)
@@ -209,7 +216,7 @@ impl Multiplexed {
     }
 
     /// Handles events up to the next request, and returns that with the key of its stream.
-    pub(super) fn handle_events(&mut self, task: Task, io: &mut Io) -> Option<(u32, Request)> {
+    pub(super) fn handle_events(&mut self, task: Task, io: &mut Io) -> Option<(u32, Box<Request>)> {
         loop {
             match self.codec.poll_event()? {
                 Event::Request { stream, head, content_length, is_end } => {
@@ -262,28 +269,19 @@ impl Multiplexed {
         length: Option<u64>,
         is_end: bool,
         owner: Task,
-    ) -> (u32, Request) {
+    ) -> (u32, Box<Request>) {
         let key = self.add(Some(id), owner);
         if let Some(stream) = self.streams.back_mut() {
             stream.is_bodiless = is_end;
         }
-        let accepts_trailers = head.fields.get("te").is_some();
-        if accepts_trailers {
-            head.fields.remove("te");
-        }
+        let bytes = head.fields.as_lines().len();
+        head.fields.remove("te");
+        let accepts_trailers = head.fields.as_lines().len() < bytes;
         // Servers of HTTP/1.1 may insist on a length with these methods.
         let is_empty = is_end && matches!(head.method.as_str(), "POST" | "PUT" | "PATCH");
         let framing = Framing { length: length.or(is_empty.then_some(0)), has_body: !is_end };
-        (
-            key,
-            Request {
-                head,
-                framing,
-                version: Version::Http2,
-                accepts_trailers,
-                ..Request::default()
-            },
-        )
+        let version = Version::Http2;
+        (key, Box::new(Request { head, framing, version, accepts_trailers, ..Request::default() }))
     }
 
     /// Whether more can arrive on a stream.
@@ -340,6 +338,7 @@ impl Multiplexed {
     }
 
     /// How many bytes of a body have arrived, and wait to be passed on.
+    #[inline(always)]
     pub(super) fn held_bytes(&mut self, key: u32) -> usize {
         if self.codec.buffered_bytes() == 0 {
             return 0;
@@ -377,13 +376,8 @@ impl Multiplexed {
 
     fn send_request(&mut self, key: u32, request: &Request, body: Body) {
         self.is_reserved = false;
-        let id = if request.accepts_trailers {
-            let mut head = request.head.clone();
-            head.fields.add("te", b"trailers");
-            self.codec.send_request(&head, request.framing.length, body)
-        } else {
-            self.codec.send_request(&request.head, request.framing.length, body)
-        };
+        let Request { head, framing, accepts_trailers, .. } = request;
+        let id = self.codec.send_request_with(head, framing.length, body, *accepts_trailers);
         if let Some(stream) = self.stream(key) {
             stream.id = id;
             stream.is_head_only = request.head.method == "HEAD";

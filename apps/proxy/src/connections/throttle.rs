@@ -29,7 +29,8 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) const OPEN: Throttle = Throttle { width: Width::Wide, narrow_until: NEVER, held_since: NEVER };
+    pub(super) const OPEN: Throttle =
+        Throttle { width: Width::Wide, narrow_until: NEVER, held_since: NEVER };
 
     /// Decides how much the codec reads next.
     #[inline]

@@ -38,9 +38,9 @@ impl<D: Director> Engine<'_, D> {
                 let host = message.head.authority.rsplit_once(':').map(|(host, _)| host);
                 let (request, routing) =
                     self.director.route_connection(port, host, client, self.io.now);
-                self.start(link, Kind::Tunnel, Request::default(), request, routing);
+                self.start(link, Kind::Tunnel, &mut Request::default(), request, routing);
             }
-            Demand::Request(message) => self.admit_request(link, client, message),
+            Demand::Request(mut message) => self.admit_request(link, client, &mut message),
             Demand::Connection(server_name) => {
                 let (request, routing) = self.director.route_connection(
                     port,
@@ -48,7 +48,7 @@ impl<D: Director> Engine<'_, D> {
                     client,
                     self.io.now,
                 );
-                self.start(link, Kind::Relay, Request::default(), request, routing);
+                self.start(link, Kind::Relay, &mut Request::default(), request, routing);
             }
         }
     }
@@ -59,14 +59,13 @@ impl<D: Director> Engine<'_, D> {
         self.respond(link, Failure::Overloaded.into(), Style::of(&message.head));
     }
 
-    fn admit_request(&mut self, link: Link, client: SocketAddr, mut message: Request) {
+    fn admit_request(&mut self, link: Link, client: SocketAddr, message: &mut Request) {
         if let Some(response) = forwarded::count_down(&mut message.head) {
             self.respond(link, response, Style::Text);
             return;
         }
         let head_bytes = message.head.target.len() + message.head.fields.as_lines().len();
-        if let Err(failure) = forwarded::add_hop(&mut message, client.ip(), self.via, self.portion)
-        {
+        if let Err(failure) = forwarded::add_hop(message, client.ip(), self.via, self.portion) {
             self.totals.loops_total += 1;
             self.respond(link, failure.into(), Style::of(&message.head));
             return;
@@ -103,7 +102,7 @@ impl<D: Director> Engine<'_, D> {
         &mut self,
         link: Link,
         kind: Kind,
-        message: Request,
+        message: &mut Request,
         request: D::Request,
         routing: Routing<D::Request>,
     ) {
@@ -136,7 +135,7 @@ impl<D: Director> Engine<'_, D> {
             let message = Request { upgrade: None, ..message.clone() };
             exchange.mirrors = Some(Box::new(Mirrors { message, requests: mirrors }));
         }
-        exchange.message = message;
+        exchange.message = core::mem::take(message);
         self.drive(exchange);
     }
 

@@ -116,7 +116,8 @@ pub(super) struct Exchange<D: Director> {
 
 impl<D: Director> Exchange<D> {
     /// The size of an exchange with one attempt, without its buffers.
-    pub(super) const RECORD_BYTES: usize = size_of::<Exchange<D>>() + size_of::<Attempt<D>>() + D::ALLOCATED_BYTES;
+    pub(super) const RECORD_BYTES: usize =
+        size_of::<Exchange<D>>() + size_of::<Attempt<D>>() + D::ALLOCATED_BYTES;
 
     /// An exchange without a client, a head or a body.
     pub(super) fn new(index: u32, request: D::Request, plan: Plan, kind: Kind) -> Box<Exchange<D>> {

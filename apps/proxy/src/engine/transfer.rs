@@ -20,6 +20,10 @@ impl<D: Director> Engine<'_, D> {
         let Some(attempt) = &exchange.attempts[slot] else { return Ok(()) };
         let Some(link) = attempt.access.link() else { return Ok(()) };
         let (wire, sent) = (attempt.target.wire, attempt.sent);
+        // In HTTP/1, asking for room also sends what has waited for it.
+        if sent == Sent::All && wire == Wire::Http2 {
+            return Ok(());
+        }
         let room = self.connections.room(link, &mut self.io);
         let sent_bytes = match sent {
             Sent::Nothing => 0,
@@ -45,7 +49,7 @@ impl<D: Director> Engine<'_, D> {
             (self.connections.send(link, &mut self.io, Piece { head, data, end }), end.is_some());
         attempt.sent = if is_end { Sent::All } else { Sent::Part(sent_bytes + bytes as u64) };
         exchange.note_activity(bytes, self.io.now);
-        if !is_end {
+        if !is_end && (bytes > 0 || room == 0) {
             self.io.schedule.wake(exchange.task());
         }
         Ok(())
@@ -125,6 +129,7 @@ impl<D: Director> Engine<'_, D> {
         }
         exchange.note_activity(self.portion.len(), self.io.now);
         match end {
+            None if !has_news && room > 0 => {}
             None => self.io.schedule.wake(exchange.task()),
             Some(_) if exchange.kind == Kind::Relay => exchange.stage = Stage::HalfClosed,
             Some(trailers) => {

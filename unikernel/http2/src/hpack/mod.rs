@@ -13,7 +13,8 @@ use alloc::vec::Vec;
 use base::limits::PROXY_HEAD_MAX_BYTES;
 
 use super::{Error, ErrorCode};
-use table::{Entry, STATIC_NAMES, STATIC_VALUES, Table};
+use crate::field::Kind;
+use table::{Entry, Table, static_index};
 
 /// Maximum size of the names and values that one block may expand to. This bounds the work for a block, which
 /// must be decoded to its end even if its head is too large, to keep the table in step with the peer's.
@@ -30,9 +31,6 @@ pub const DISABLE_TABLE: u8 = SIZE_UPDATE;
 
 const INVALID: Error = Error::new(ErrorCode::COMPRESSION_ERROR, "a field block is not valid HPACK");
 
-/// Takes the name and the value of each field.
-pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]);
-
 /// Decodes the field blocks of one connection.
 pub struct Decoder {
     table: Table,
@@ -44,11 +42,15 @@ impl Decoder {
         Decoder { table: Table::new() }
     }
 
-    /// Decodes a complete block.
+    /// Decodes a complete block, and visits the name, the value and the kind of each field.
     ///
     /// # Errors
     /// If the block is invalid or expands too much. The decoder is then out of step, and of no further use.
-    pub fn decode(&mut self, mut block: &[u8], visit: Visitor) -> Result<(), Error> {
+    pub fn decode(
+        &mut self,
+        mut block: &[u8],
+        visit: &mut impl FnMut(&[u8], &[u8], Kind),
+    ) -> Result<(), Error> {
         while block.first().is_some_and(|first| first & 0xe0 == SIZE_UPDATE) {
             read_integer(&mut block, 5).and_then(|size| self.table.resize(size)).ok_or(INVALID)?;
         }
@@ -73,28 +75,28 @@ impl Decoder {
         &mut self,
         block: &mut &[u8],
         [name_scratch, value_scratch]: &mut [Vec<u8>; 2],
-        visit: Visitor,
+        visit: &mut impl FnMut(&[u8], &[u8], Kind),
     ) -> Option<usize> {
         let first = *block.first()?;
-        let index_bits = match first {
-            INDEXED.. => {
-                let (name, value) = self.table.get(read_integer(block, 7)?)?;
-                visit(name, value);
-                return Some(name.len() + value.len());
-            }
-            INCREMENTAL.. => 6,
-            SIZE_UPDATE.. => return None,
-            _ => 4,
+        let (name, value, kind) = if first >= INDEXED {
+            self.table.get(read_integer(block, 7)?)?
+        } else {
+            let index_bits = match first {
+                INCREMENTAL.. => 6,
+                SIZE_UPDATE.. => return None,
+                _ => 4,
+            };
+            let name = match read_integer(block, index_bits)? {
+                0 => read_string(block, name_scratch)?,
+                index => self.table.get(index)?.0,
+            };
+            (name, read_string(block, value_scratch)?, None)
         };
-        let name = match read_integer(block, index_bits)? {
-            0 => read_string(block, name_scratch)?,
-            index => self.table.get(index)?.0,
-        };
-        let value = read_string(block, value_scratch)?;
-        visit(name, value);
+        let kind = kind.unwrap_or_else(|| Kind::of(name, value));
+        visit(name, value, kind);
         let bytes = name.len() + value.len();
-        if first & INCREMENTAL != 0 {
-            self.table.insert(Entry::new(name, value));
+        if (INCREMENTAL..INDEXED).contains(&first) {
+            self.table.insert(Entry::new(name, value, kind));
         }
         Some(bytes)
     }
@@ -103,18 +105,19 @@ impl Decoder {
 /// Appends a field to a block.
 ///
 /// Literals are marked as never indexed: a proxy must preserve that mark, and heads do not record it.
-pub fn encode(block: &mut Vec<u8>, name: &str, value: &[u8]) {
-    if let Some(first) = STATIC_NAMES.iter().position(|other| *other == name) {
-        let same = (first..STATIC_VALUES.len())
-            .take_while(|position| STATIC_NAMES[*position] == name)
-            .find(|position| STATIC_VALUES[*position].as_bytes() == value);
-        if let Some(position) = same {
-            return write_integer(block, INDEXED, 7, position + 1);
+#[inline(always)]
+pub fn encode(block: &mut Vec<u8>, name: &[u8], value: &[u8]) {
+    match (static_index(name), value) {
+        // The static table also has the usual methods, scheme and status.
+        (Some(2), b"GET") => return block.push(INDEXED | 2),
+        (Some(2), b"POST") => return block.push(INDEXED | 3),
+        (Some(6), b"http") => return block.push(INDEXED | 6),
+        (Some(8), b"200") => return block.push(INDEXED | 8),
+        (Some(index), _) => write_integer(block, NEVER_INDEXED, 4, index),
+        (None, _) => {
+            block.push(NEVER_INDEXED);
+            write_string(block, name);
         }
-        write_integer(block, NEVER_INDEXED, 4, first + 1);
-    } else {
-        block.push(NEVER_INDEXED);
-        write_string(block, name.as_bytes());
     }
     write_string(block, value);
 }
@@ -147,6 +150,7 @@ fn read_string<'a, 'b: 'a>(block: &mut &'b [u8], scratch: &'a mut Vec<u8>) -> Op
     Some(scratch)
 }
 
+#[inline(always)]
 fn write_integer(block: &mut Vec<u8>, pattern: u8, prefix_bits: u32, value: usize) {
     let prefix_max = (1 << prefix_bits) - 1;
     block.push(pattern | value.min(prefix_max) as u8);
@@ -159,6 +163,7 @@ fn write_integer(block: &mut Vec<u8>, pattern: u8, prefix_bits: u32, value: usiz
     }
 }
 
+#[inline(always)]
 fn write_string(block: &mut Vec<u8>, string: &[u8]) {
     write_integer(block, 0, 7, string.len());
     block.extend_from_slice(string);

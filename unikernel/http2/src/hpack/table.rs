@@ -3,6 +3,8 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
+use crate::field::Kind;
+
 /// Maximum size of the dynamic table. A peer may assume this much before it has seen any setting.
 pub const TABLE_MAX_BYTES: usize = 4_096;
 
@@ -94,16 +96,39 @@ pub static STATIC_VALUES: [&str; 16] = [
     "gzip, deflate",
 ];
 
+/// For each length, first byte and last byte, modulo 32: the set of positions whose static name has it.
+const CANDIDATES: [[u64; 32]; 3] = {
+    let (mut sets, mut position) = ([[0; 32]; 3], 0);
+    while position < STATIC_NAMES.len() {
+        let name = STATIC_NAMES[position].as_bytes();
+        sets[0][name.len()] |= 1 << position;
+        sets[1][name[0] as usize % 32] |= 1 << position;
+        sets[2][name[name.len() - 1] as usize % 32] |= 1 << position;
+        position += 1;
+    }
+    sets
+};
+
+/// The first index of a name in the static table. No two names there agree in length and in both ends.
+#[inline(always)]
+pub fn static_index(name: &[u8]) -> Option<usize> {
+    let set = |part: usize, key: usize| CANDIDATES[part][key % 32];
+    let all = set(0, name.len()) & set(1, (*name.first()?).into()) & set(2, (*name.last()?).into());
+    let position = all.trailing_zeros() as usize;
+    (STATIC_NAMES.get(position)?.as_bytes() == name).then_some(position + 1)
+}
+
 /// A field in the dynamic table.
 pub struct Entry {
     name_and_value: Box<[u8]>,
-    name_bytes: usize,
+    name_bytes: u32,
+    kind: Kind,
 }
 
 impl Entry {
     /// Copies a field.
-    pub fn new(name: &[u8], value: &[u8]) -> Entry {
-        Entry { name_and_value: [name, value].concat().into(), name_bytes: name.len() }
+    pub fn new(name: &[u8], value: &[u8], kind: Kind) -> Entry {
+        Entry { name_and_value: [name, value].concat().into(), name_bytes: name.len() as u32, kind }
     }
 
     fn size(&self) -> usize {
@@ -125,14 +150,26 @@ impl Table {
         Table { entries: VecDeque::new(), size: 0, capacity: TABLE_MAX_BYTES }
     }
 
-    /// The name and the value at an index.
-    pub fn get(&self, index: usize) -> Option<(&[u8], &[u8])> {
+    /// The name and the value at an index, and their kind if that is known.
+    #[inline(always)]
+    pub fn get(&self, index: usize) -> Option<(&[u8], &[u8], Option<Kind>)> {
         let position = index.checked_sub(1)?;
         if let Some(name) = STATIC_NAMES.get(position) {
-            return Some((name.as_bytes(), STATIC_VALUES.get(position).unwrap_or(&"").as_bytes()));
+            let kind = match index {
+                2 | 3 => Some(Kind::Method),
+                6 | 7 => Some(Kind::Scheme),
+                8..=14 => Some(Kind::Status),
+                _ => None,
+            };
+            return Some((
+                name.as_bytes(),
+                STATIC_VALUES.get(position).unwrap_or(&"").as_bytes(),
+                kind,
+            ));
         }
         let entry = self.entries.get(position - STATIC_NAMES.len())?;
-        Some(entry.name_and_value.split_at(entry.name_bytes))
+        let (name, value) = entry.name_and_value.split_at(entry.name_bytes as usize);
+        Some((name, value, Some(entry.kind)))
     }
 
     /// Adds an entry and evicts the oldest ones. An entry that is larger than the table empties it.

@@ -2,6 +2,7 @@
 
 use base::Prng;
 
+use super::table::{STATIC_NAMES, STATIC_VALUES};
 use super::*;
 
 /// The bytes from 0 to 255 in the Huffman code, as the Python package `hpack` encodes them.
@@ -26,7 +27,8 @@ fn hex(digits: &str) -> Vec<u8> {
 
 fn lines(decoder: &mut Decoder, block: &[u8]) -> Result<String, Error> {
     let mut lines = String::new();
-    decoder.decode(block, &mut |name, value| {
+    decoder.decode(block, &mut |name, value, kind| {
+        assert!(kind == Kind::of(name, value));
         lines += &format!("{}={}|", String::from_utf8_lossy(name), String::from_utf8_lossy(value));
     })?;
     Ok(lines)
@@ -171,9 +173,10 @@ fn the_table_and_the_expansion_are_bounded() {
 #[test]
 fn encoded_fields_are_decoded() {
     for name in STATIC_NAMES.into_iter().chain(["x-other"]) {
+        assert_eq!(static_index(name.as_bytes()).is_some(), name != "x-other", "{name}");
         for value in STATIC_VALUES.into_iter().chain([&*"v".repeat(127), &*"v".repeat(300)]) {
             let mut block = Vec::new();
-            encode(&mut block, name, value.as_bytes());
+            encode(&mut block, name.as_bytes(), value.as_bytes());
             assert_eq!(lines(&mut Decoder::new(), &block).unwrap(), format!("{name}={value}|"));
         }
     }
@@ -186,7 +189,7 @@ fn garbage_causes_no_panic() {
     for _ in 0..20_000 {
         let mask = if prng.chance(1, 2) { 0xff } else { 0xc3 };
         let block: Vec<u8> = (0..prng.below(24)).map(|_| prng.next_u64() as u8 & mask).collect();
-        let _ = decoder.decode(&block, &mut |_, _| {});
+        let _ = decoder.decode(&block, &mut |_, _, _| {});
         let _ = huffman::decode(&block, &mut Vec::new());
         assert!(decoder.table_bytes() <= table::TABLE_MAX_BYTES);
     }

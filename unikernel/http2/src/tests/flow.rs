@@ -170,9 +170,11 @@ fn stalled_responses_never_close_the_window_of_the_connection() {
 
 #[test]
 fn a_reset_without_error_ends_a_response_that_has_its_length() {
-    for (bytes, code, is_whole) in
-        [(5, ErrorCode::NO_ERROR, true), (4, ErrorCode::NO_ERROR, false), (5, ErrorCode::CANCEL, false)]
-    {
+    for (bytes, code, is_whole) in [
+        (5, ErrorCode::NO_ERROR, true),
+        (4, ErrorCode::NO_ERROR, false),
+        (5, ErrorCode::CANCEL, false),
+    ] {
         let mut script = Script::client("GET", Body::None);
         script.headers(1, 0, &[OK[0], ("content-length", "5")]);
         script.data(1, bytes);

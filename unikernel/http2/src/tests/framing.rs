@@ -323,7 +323,8 @@ fn garbage_and_arbitrary_calls_cause_no_panic() {
                 1 => connection.send_end(stream, &Fields::default()),
                 2 | 3 => connection.send_response(stream, &response(200), None, Body::Follows),
                 4 | 5 => _ = connection.send_data(stream, &[0; 9_000]),
-                8 => connection.set_width([Width::Narrow, Width::Medium, Width::Wide][prng.below(3) as usize]),
+                8 => connection
+                    .set_width([Width::Narrow, Width::Medium, Width::Wide][prng.below(3) as usize]),
                 6 | 7 => _ = connection.take_end(stream),
                 _ => connection.consume(stream, prng.below(20_000) as usize),
             }

@@ -26,7 +26,7 @@ fn local_status(fields: &[Field]) -> Option<String> {
     let (_, block) = script.sent().pop()?;
     assert_eq!(script.events, []);
     let mut status = None;
-    let mut visit = |_: &[u8], value: &[u8]| status = String::from_utf8(value.into()).ok();
+    let mut visit = |_: &[u8], value: &[u8], _| status = String::from_utf8(value.into()).ok();
     hpack::Decoder::new().decode(&block, &mut visit).unwrap();
     status
 }

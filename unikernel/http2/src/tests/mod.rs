@@ -36,7 +36,9 @@ fn encode_frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 
 fn encode_block(fields: &[Field]) -> Vec<u8> {
     let mut block = Vec::new();
-    fields.iter().for_each(|(name, value)| hpack::encode(&mut block, name, value.as_bytes()));
+    fields
+        .iter()
+        .for_each(|(name, value)| hpack::encode(&mut block, name.as_bytes(), value.as_bytes()));
     block
 }
 
