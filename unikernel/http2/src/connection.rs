@@ -17,8 +17,8 @@ use super::stream::{Phase, STREAM_WINDOW, Stream, Width};
 use super::{Error, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId};
 use http1::Fields;
 
-/// How much a client may send on all streams ahead of what has been consumed, in bytes. It takes eight stalled
-/// streams to block the others.
+/// How much a client may send on all streams ahead of what has been consumed, in bytes. It takes eight
+/// stalled streams to block the others.
 pub const CONNECTION_WINDOW: i32 = 8 * STREAM_WINDOW;
 
 /// How much [`Connection::widen`] adds to that.

@@ -141,7 +141,7 @@ pub fn enlarge_translations() {
     }
 }
 
-// The symbols that the compiler calls to copy, fill or compare memory; its own ones are weak, and are replaced.
+// The symbols that the compiler calls to copy, fill or compare memory. They replace its own weak ones.
 core::arch::global_asm!(
     ".globl memcpy, memmove, memset, memcmp, bcmp",
     ".set memcpy, {memcpy}",
