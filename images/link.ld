@@ -22,6 +22,9 @@ SECTIONS {
     *(.text.*5http2*10Connection6decode)
     . = ALIGN(4096);
     *(.text.*5http24send13encode_fields)
+    /* Otherwise every change elsewhere moves other handlers of the interpreter across a page boundary. */
+    . = ALIGN(4096);
+    *(.text.*4wasm11interpreter*7Handler3run*)
     *(.text .text.*)
   } :image
   .rodata : { *(.rodata .rodata.*) } :image
