@@ -61,7 +61,7 @@ def check_arrival(receiver: Receiver, command: list[str], count: int, queries: i
     durations = [it for it in metrics if it.name.startswith("http.server.") and it.name.endswith("duration")]
     assert sum(sum(point.bucket_counts) for point in durations[-1].histogram.data_points) == count
     if command == FLASK:
-        assert len(logs) - len(warnings) == count
+        assert len(logs) - len(warnings) == count, (len(logs), warnings)
     receiver.bodies.clear()
 
 
@@ -99,19 +99,23 @@ def load(cluster: Cluster, receiver: Receiver) -> None:
 
 
 def outage(cluster: Cluster, receiver: Receiver) -> None:
-    """The collector is unavailable until the node has refused a batch, which the SDK then repeats."""
+    """The collector is unavailable until the node has refused a batch, which the SDK then repeats.
 
-    def refusals() -> int:
-        return int(cluster.get(1, "/v1/tracing/export")["signals"][0]["refused"])
+    Each signal has its own outage: logs leave 4 s before spans, and the SDK gives up a batch after 10 s.
+    """
 
-    def recover(before: int) -> None:
-        wait("a refusal", lambda: refusals() > before)
-        receiver.is_available = True
+    def refusals(name: str) -> int:
+        return int(cluster.get(1, "/v1/tracing/export")["signals"][list(MESSAGES).index(name)]["refused"])
 
-    for command in [FLASK, EXPRESS]:
+    def recover(name: str, before: int) -> None:
+        wait("a refusal", lambda: refusals(name) > before)
+        receiver.unavailable.remove(f"/v1/{name}")
+
+    for command, names in [(FLASK, ["traces", "logs"]), (EXPRESS, ["traces"])]:
         with shop(cluster, command) as port:
-            receiver.is_available = False
-            threading.Thread(target=recover, args=[refusals()]).start()
+            for name in names:
+                receiver.unavailable.add(f"/v1/{name}")
+                threading.Thread(target=recover, args=[name, refusals(name)]).start()
             order(port, 120, 10, queries=9)
         check_arrival(receiver, command, 120, queries=9)
     assert "the collector does not take it" in requests.get(cluster.url(1, "/v1/log"), timeout=10).text

@@ -73,11 +73,11 @@ def decode(signal: str, body: bytes) -> Any:
 
 
 class Receiver:
-    """Accepts all requests while it is available, and decodes them when asked."""
+    """Accepts all requests except to unavailable paths, and decodes them when asked."""
 
     def __init__(self) -> None:
         self.bodies: list[tuple[str, bytes]] = []
-        self.is_available = True
+        self.unavailable: set[str] = set()
         receiver = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -85,7 +85,7 @@ class Receiver:
 
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                if not receiver.is_available:
+                if self.path in receiver.unavailable:
                     self.close_connection = True
                     return
                 receiver.bodies.append((self.path, gzip.decompress(body) if body[:2] == GZIP else body))
