@@ -119,6 +119,8 @@ def traces(cluster):
     span |= {"startTimeUnixNano": str(now), "endTimeUnixNano": str(now + 1000)}
     span |= {"events": [{"name": "sent", "timeUnixNano": str(now)}]}
     cluster.ask("post", "/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})
+    cluster.ask("post", "/v1/metrics", {"resourceMetrics": []})
+    cluster.ask("post", "/v1/logs", {"resourceLogs": []})
     cluster.get(f"/v1/traces/{TRACE}", until=lambda trace: any(it["events"] for it in trace["spans"]))
     cluster.get(f"/v1/traces/{TRACE}?format=text")
     cluster.get("/v1/traces?limit=50&min_ms=0", until=lambda report: report["traces"])
