@@ -60,6 +60,13 @@ static SIZE: Kind = Kind {
 static RATE: Kind =
     Kind { ending: "/s", expected: "expected bytes per second, such as 64KiB or 10MB/s", ..SIZE };
 
+/// Without fractions: `1` is a thousandth, so `1.0` must not be a whole.
+static SHARE: Kind = Kind {
+    symbols: &[("m", 1)],
+    expected: "expected thousandths, such as 500m for a half",
+    ..SIZE
+};
+
 impl Unit {
     /// Milliseconds.
     pub const MS: Unit = Unit::new(&TIME, 1_000_000, "must be a whole number of milliseconds");
@@ -74,6 +81,8 @@ impl Unit {
     pub const BYTES_PER_SECOND: Unit = Unit { kind: &RATE, ..Unit::BYTES };
     /// Kibibytes per second.
     pub const KIB_PER_SECOND: Unit = Unit::new(&RATE, 1 << 10, "must be a whole number of KiB");
+    /// Thousandths of a processor or a GPU.
+    pub const MILLIS: Unit = Unit::new(&SHARE, 1, SHARE.expected);
 
     const fn new(kind: &'static Kind, scale: u64, not_whole: &'static str) -> Unit {
         Unit { kind, scale, not_whole }
@@ -84,6 +93,7 @@ impl Unit {
         let name = name.strip_suffix("_max").or(name.strip_suffix("_min")).unwrap_or(name);
         match name.as_bytes().rsplit(|byte| *byte == b'_').next()? {
             b"ms" => Some(Unit::MS),
+            b"millis" => Some(Unit::MILLIS),
             b"seconds" => Some(Unit::SECONDS),
             b"bytes" => Some(Unit::BYTES),
             _ => name.ends_with("bytes_per_second").then_some(Unit::BYTES_PER_SECOND),
@@ -171,6 +181,7 @@ mod tests {
             (Unit::BYTES, "1GB,1G,1000 MB,1000000kB,0.001T", 1_000_000_000),
             (Unit::MIB, "1536,1.5Gi,1536MiB,1572864Ki", 1_536),
             (Unit::BYTES_PER_SECOND, "65536,64Ki,64KiB/s", 65_536),
+            (Unit::MILLIS, "500,500m", 500),
         ] {
             texts.split(',').for_each(|text| assert_eq!(unit.parse(text), Ok(expected), "{text}"));
         }
@@ -192,6 +203,8 @@ mod tests {
             (Unit::MS, "1.5"),
             (Unit::MIB, "1GB"),
             (Unit::BYTES, "0.1Ki"),
+            (Unit::MILLIS, "0.5"),
+            (Unit::MILLIS, "500M"),
         ] {
             assert_eq!(unit.parse::<u64>(text), Err(unit.not_whole), "{text}");
         }
@@ -226,7 +239,8 @@ mod tests {
         let units = ["backoff_max_ms", "seconds", "head_bytes_max", "a_bytes_per_second"];
         let expected = [Unit::MS, Unit::SECONDS, Unit::BYTES, Unit::BYTES_PER_SECOND];
         assert_eq!(units.map(Unit::of_field), expected.map(Some));
-        assert_eq!(["streams_max", "cpu_millis", "per_second", ""].map(Unit::of_field), [None; 4]);
+        assert_eq!(Unit::of_field("cpu_millis"), Some(Unit::MILLIS));
+        assert_eq!(["streams_max", "cpu_percent", "per_second", ""].map(Unit::of_field), [None; 4]);
         let found = ["a-b_c", "d_e", "a_b", "D-e"].map(|name| known_name(name, &["a_b_c", "d-e"]));
         assert_eq!(found, [Some("a_b_c"), Some("d-e"), None, None]);
     }
