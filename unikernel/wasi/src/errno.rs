@@ -17,6 +17,7 @@ pub(crate) enum Errno {
     IsDir = 31,
     Mfile = 33,
     NameTooLong = 37,
+    NetDown = 38,
     NoBufs = 42,
     NoEnt = 44,
     NoMem = 48,

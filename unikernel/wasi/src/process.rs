@@ -164,6 +164,11 @@ impl Process {
         self.system.call.is_blocked = false;
     }
 
+    /// Whether it has ever [waited](Streams::has_waited_on) on any listener, which makes it a server.
+    pub fn has_listened(&self) -> bool {
+        self.system.streams.awaited != 0
+    }
+
     /// Its streams.
     pub fn streams(&self) -> &Streams {
         &self.system.streams

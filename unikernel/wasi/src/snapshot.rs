@@ -25,7 +25,7 @@ use crate::record::{COUNTER_MAX, Loader, Result, Saver, check};
 use crate::system::System;
 
 const MAGIC: &[u8; 4] = b"PSNP";
-const FORMAT_VERSION: u64 = 2;
+const FORMAT_VERSION: u64 = 3;
 
 /// The index of the first block of the files. The chunks of the largest memory end here.
 const FIRST_BLOCK: u32 = 1 << 20;

@@ -67,6 +67,8 @@ pub enum Reply<'a> {
     Full,
     /// The process may not do this, and the store is unchanged: `EACCES`.
     Denied,
+    /// The node has no majority, so the request was not sent: `ENETDOWN`.
+    Unavailable,
     /// The store has not answered in time, and may or may not have changed: `EIO`.
     Unknown,
 }
@@ -83,8 +85,16 @@ pub enum ReplyError {
 }
 
 /// The errors that a reply can turn into.
-const FAILURES: [Errno; 7] =
-    [Errno::NoEnt, Errno::Exist, Errno::NoSpc, Errno::Acces, Errno::Io, Errno::Fbig, Errno::NoMem];
+const FAILURES: [Errno; 8] = [
+    Errno::NoEnt,
+    Errno::Exist,
+    Errno::NoSpc,
+    Errno::Acces,
+    Errno::Io,
+    Errno::Fbig,
+    Errno::NoMem,
+    Errno::NetDown,
+];
 
 #[derive(Default)]
 enum Exchange {
@@ -163,6 +173,7 @@ impl Store {
             (Create, Reply::Exists) => (Err(Errno::Exist), 0),
             (_, Reply::Full) => (Err(Errno::NoSpc), 0),
             (_, Reply::Denied) => (Err(Errno::Acces), 0),
+            (_, Reply::Unavailable) => (Err(Errno::NetDown), 0),
             (_, Reply::Unknown) => (Err(Errno::Io), 0),
             _ => return Err(ReplyError::Mismatch),
         };

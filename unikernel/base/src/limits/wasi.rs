@@ -34,10 +34,17 @@ pub const WASI_FILES_DEFAULT_BYTES: usize = 4 * 1_024 * 1_024;
 pub const WASI_FILES_MAX_BYTES: usize = 64 * 1_024 * 1_024;
 
 /// Default for the files and directories that a process has created, or changed in its image.
-pub const WASI_INODES_DEFAULT: usize = 256;
+pub const WASI_INODES_DEFAULT: usize = 2_048;
 
-/// The highest limit on them, and the maximum number of files and directories in an image.
+/// The highest limit on them.
 pub const WASI_INODES_MAX: usize = 4_096;
+
+/// Maximum number of files and directories in an image. The standard library of Python or Ruby has a few
+/// thousand. A node checks them all in one call.
+pub const WASI_IMAGE_FILES_MAX: usize = 16_384;
+
+/// Maximum number of symbolic links that one path leads through, as on Linux.
+pub const WASI_SYMLINKS_MAX: usize = 40;
 
 /// Maximum size of a file, including its holes.
 pub const WASI_FILE_MAX_BYTES: u64 = u32::MAX as u64;

@@ -167,6 +167,7 @@ pub(super) fn sock_accept(context: &mut Context<'_>, [fd, flags, ..]: Arguments)
     };
     let if_empty = if descriptor.flags & NONBLOCK == 0 { Halt::Block } else { Errno::Again.into() };
     let (flags, accepted) = (flags_from(flags)?, context.system.descriptors.vacancy()?);
+    context.system.streams.note_waiting(listener);
     let id = context.system.streams.accept(listener).ok_or(if_empty)?;
     context.system.descriptors.put(accepted, Descriptor::new(Target::Stream(id), flags));
     Ok(accepted)

@@ -72,12 +72,14 @@ impl Context<'_> {
         require(deadline <= self.system.clock.monotonic, Errno::Again).map(|()| (0, false))
     }
 
-    fn poll_descriptor(&self, fd: u64, reads: bool) -> Readiness {
+    fn poll_descriptor(&mut self, fd: u64, reads: bool) -> Readiness {
         let (descriptor, streams) = (self.system.descriptors.get(fd)?, &self.system.streams);
         match descriptor.target {
             Target::Listener(listener) => {
+                require(reads, Errno::Again)?;
                 let waiting = streams.backlog(listener);
-                require(reads && waiting > 0, Errno::Again).map(|()| (waiting, false))
+                self.system.streams.note_waiting(listener);
+                require(waiting > 0, Errno::Again).map(|()| (waiting, false))
             }
             Target::Stream(id) if reads => {
                 let (bytes, has_ended) = streams.readable(id)?;

@@ -13,7 +13,7 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::limits::{WASI_INODES_MAX, WASI_NAME_MAX_BYTES, WASM_MODULE_MAX_BYTES};
+use base::limits::{WASI_IMAGE_FILES_MAX, WASI_NAME_MAX_BYTES, WASM_MODULE_MAX_BYTES};
 use wasm::{FILES_SECTION, Module};
 
 use super::{Inode, KV, NET, ROOT};
@@ -138,7 +138,7 @@ fn check_entry(is_in_root: bool, name: &[u8], earlier: usize) -> Result<(), Imag
     if !is_valid_name(name) || is_in_root && BUILT_IN.iter().any(|(_, taken)| *taken == name) {
         return Err(ImageError::InvalidName);
     }
-    if earlier < WASI_INODES_MAX { Ok(()) } else { Err(ImageError::TooLarge) }
+    if earlier < WASI_IMAGE_FILES_MAX { Ok(()) } else { Err(ImageError::TooLarge) }
 }
 
 /// Adds files to the binary of a module that has none yet. Each is a path such as `etc/hosts` and its

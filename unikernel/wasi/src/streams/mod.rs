@@ -40,6 +40,8 @@ pub struct Streams {
     buffer_bytes: usize,
     /// For each listener that is open, how many streams wait there.
     backlogs: [Option<u8>; WASI_LISTENERS_MAX],
+    /// A bit for each listener on which the program has ever waited.
+    pub(crate) awaited: u16,
     /// Whether the owner has done something that a blocked call may be waiting for.
     pub(crate) has_changed: bool,
     /// No stream before this position has anything to report.
@@ -87,7 +89,20 @@ struct Notices {
     awaits_credit: bool,
 }
 
+const _: () = assert!(WASI_LISTENERS_MAX <= u16::BITS as usize);
+
 impl Streams {
+    /// Whether the program has ever waited on a listener: by accepting, also without blocking, or by polling
+    /// it for reading. It may have closed it since.
+    pub fn has_waited_on(&self, listener: usize) -> bool {
+        listener < WASI_LISTENERS_MAX && self.awaited & 1 << listener != 0
+    }
+
+    /// Whether a stream has yet to be accepted.
+    pub fn is_in_backlog(&self, id: StreamId) -> bool {
+        self.get(id).is_some_and(|stream| matches!(stream.holder, Holder::Backlog(_)))
+    }
+
     /// Offers a new stream to a listener. It can be written to at once.
     ///
     /// # Errors
@@ -190,6 +205,7 @@ impl Streams {
             streams_max: limits.streams,
             buffer_bytes: limits.stream_buffer_bytes,
             backlogs: core::array::from_fn(|listener| (listener < listeners).then_some(0)),
+            awaited: 0,
             has_changed: false,
             first_notice: 0,
         }
@@ -259,6 +275,10 @@ impl Streams {
             (heap::copy(service)?, Notices { open: true, ..Notices::default() });
         let turn = Turn::Calling(self.served());
         self.add(Stream { is_outbound: true, turn, service, notices, ..Stream::default() })
+    }
+
+    pub(crate) fn note_waiting(&mut self, listener: u8) {
+        self.awaited |= 1 << listener;
     }
 
     pub(crate) fn backlog(&self, listener: u8) -> usize {

@@ -19,6 +19,7 @@ impl Streams {
         for backlog in self.backlogs {
             s.flag(backlog.is_some());
         }
+        s.number(self.awaited.into());
         s.flag(self.has_changed).number(self.next_id).count(self.streams.len());
         for stream in &self.streams {
             s.number(stream.id).tag(match stream.holder {
@@ -40,6 +41,7 @@ impl Streams {
         for backlog in &mut streams.backlogs {
             *backlog = l.flag().then_some(0);
         }
+        streams.awaited = l.count(u16::MAX.into(), "listeners") as u16;
         (streams.has_changed, streams.next_id) = (l.flag(), l.counter());
         for _ in 0..l.count(2 * limits.streams, "streams") {
             let stream = Stream::load(l, limits.stream_buffer_bytes)?;

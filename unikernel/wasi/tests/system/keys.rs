@@ -6,7 +6,7 @@ use wasi::{Limits, Reply, ReplyError, Request, Status, Ticket};
 
 use crate::support::{
     ACCES, APPEND, BADF, BLOCKED, CREATE, DATA, DIRECTORY, EXCLUSIVE, EXIST, FBIG, IO, NAMETOOLONG,
-    NOENT, NOSPC, PERM, Puppet, RESULT, TRUNCATE, pattern,
+    NETDOWN, NOENT, NOSPC, PERM, Puppet, RESULT, TRUNCATE, pattern,
 };
 
 fn request(operation: Operation, key: &str, value: &[u8]) -> Request {
@@ -49,7 +49,12 @@ fn other_writes_send_only_their_bytes() {
 
 #[test]
 fn a_failed_write_is_reported_and_does_not_truncate() {
-    for (reply, errno) in [(Reply::Full, NOSPC), (Reply::Denied, ACCES), (Reply::Unknown, IO)] {
+    for (reply, errno) in [
+        (Reply::Full, NOSPC),
+        (Reply::Denied, ACCES),
+        (Reply::Unavailable, NETDOWN),
+        (Reply::Unknown, IO),
+    ] {
         let mut puppet = Puppet::moving(Limits::default());
         let fd = open_existing(&mut puppet, TRUNCATE, b"old").unwrap();
         for _ in 0..2 {

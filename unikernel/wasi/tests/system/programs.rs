@@ -3,8 +3,9 @@
 use std::rc::Rc;
 
 use base::limits::{
-    WASI_DESCRIPTORS_MAX, WASI_FILES_MAX_BYTES, WASI_INODES_MAX, WASI_LISTENERS_MAX,
-    WASI_LOG_MAX_BYTES, WASI_STREAM_BUFFER_MAX_BYTES, WASI_STREAMS_MAX, WASI_STRINGS_MAX_BYTES,
+    WASI_DESCRIPTORS_MAX, WASI_FILES_MAX_BYTES, WASI_IMAGE_FILES_MAX, WASI_INODES_MAX,
+    WASI_LISTENERS_MAX, WASI_LOG_MAX_BYTES, WASI_STREAM_BUFFER_MAX_BYTES, WASI_STREAMS_MAX,
+    WASI_STRINGS_MAX_BYTES,
 };
 use wasi::{
     Config, ImageError, Limits, Process, Program, ProgramError, Rate, StartError, Status, testing,
@@ -145,12 +146,12 @@ fn the_encoder_rejects_invalid_files() {
     }
     assert_eq!(append(&["a/kv", "a.b", "a/b/c", &"n".repeat(255)]), Ok(()));
     assert_eq!([append(&["a", "a"]), append(&["a/b", "a"])], [Err(ImageError::Repeated); 2]);
-    let names: Vec<_> = (0..2 * WASI_INODES_MAX).map(|number| number.to_string()).collect();
+    let names: Vec<_> = (0..2 * WASI_IMAGE_FILES_MAX).map(|number| number.to_string()).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let outcomes =
-        [WASI_INODES_MAX, WASI_INODES_MAX + 1, names.len()].map(|count| append(&names[..count]));
+    let outcomes = [WASI_IMAGE_FILES_MAX, WASI_IMAGE_FILES_MAX + 1, names.len()]
+        .map(|count| append(&names[..count]));
     assert_eq!(outcomes, [Ok(()), Err(ImageError::TooLarge), Err(ImageError::TooLarge)]);
-    let huge = [("a", Some(&vec![0; 16 << 20][..]))];
+    let huge = [("a", Some(&vec![0; base::limits::WASM_MODULE_MAX_BYTES][..]))];
     assert_eq!(wasi::append_files(&mut Vec::new(), &huge), Err(ImageError::TooLarge));
 }
 

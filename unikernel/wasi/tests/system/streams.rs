@@ -213,3 +213,26 @@ fn polling_reports_what_is_ready() {
         (Ok(2), [0, 0, 1, 0], [1, 0, 3, 1])
     );
 }
+
+#[test]
+fn the_owner_learns_on_which_listeners_a_program_has_waited() {
+    let config = wasi::Config { listeners: 3, ..Default::default() };
+    let program = crate::support::puppet_program(&[]);
+    let mut puppet = Puppet { moves: true, ..Puppet::of(program, &config) };
+    let awaited = |puppet: &Puppet| -> Vec<_> {
+        (0..99).filter(|it| puppet.process.streams().has_waited_on(*it)).collect()
+    };
+    puppet.call("fd_fdstat_set_flags", &[LISTENER, NONBLOCK >> 8]).unwrap();
+    assert_eq!((puppet.poll(&[[2, LISTENER, 0, 0], [0; 4]]), awaited(&puppet)), (Ok(1), vec![]));
+    assert!(!puppet.process.has_listened());
+    assert_eq!(puppet.call("sock_accept", &[LISTENER, 0, RESULT]), Err(AGAIN));
+    assert_eq!(awaited(&puppet), [0]);
+    assert_eq!((puppet.poll(&[[1, 5, 0, 0], [0; 4]]), awaited(&puppet)), (Ok(1), vec![0, 2]));
+    puppet.close(LISTENER).unwrap();
+    assert_eq!(puppet.call("sock_accept", &[4, 0, RESULT]), Err(BLOCKED));
+    assert_eq!((awaited(&puppet), puppet.process.has_listened()), (vec![0, 1, 2], true));
+    let stream = puppet.process.streams_mut().connect(1).unwrap();
+    assert!(puppet.process.streams().is_in_backlog(stream));
+    puppet.finish().unwrap();
+    assert!(!puppet.process.streams().is_in_backlog(stream));
+}

@@ -20,6 +20,7 @@ pub const INVAL: u8 = 28;
 pub const IO: u8 = 29;
 pub const MFILE: u8 = 33;
 pub const NAMETOOLONG: u8 = 37;
+pub const NETDOWN: u8 = 38;
 pub const NOBUFS: u8 = 42;
 pub const NOENT: u8 = 44;
 pub const NOSPC: u8 = 51;
