@@ -5,6 +5,9 @@
 //!         CRC-32C of all that (u32)
 //! ```
 //!
+//! A blob of more than 16 MiB lists its blocks in one further block, its *list*. In their place, the entry has
+//! the number of that block (u16) and the CRC-32C of the list (u32). Release 0.2.0 takes it for a free entry.
+//!
 //! Integers are little-endian. Any other content is a free entry, so a partition needs no formatting. The
 //! number of entries follows from the size of the partition, which therefore must not change.
 
@@ -27,7 +30,17 @@ const DIRECTORY_PART: u64 = 32;
 const BLOCK_SECTORS: u64 = (BLOCK_BYTES / SECTOR_BYTES) as u64;
 const ENTRY_SECTORS: u64 = (ENTRY_BYTES / SECTOR_BYTES) as u64;
 
-const _: () = assert!(50 + 2 * BLOB_MAX_BYTES.div_ceil(BLOCK_BYTES) <= ENTRY_BYTES);
+/// Up to this size, the entry itself lists the blocks.
+pub(crate) const DIRECT_MAX_BYTES: usize = 16 << 20;
+
+const _: () = assert!(50 + 2 * DIRECT_MAX_BYTES.div_ceil(BLOCK_BYTES) <= ENTRY_BYTES);
+const _: () = assert!(2 * BLOB_MAX_BYTES.div_ceil(BLOCK_BYTES) <= BLOCK_BYTES);
+
+/// The number of blocks that a blob of this size takes on the disk.
+pub fn blocks_for(size_bytes: u32) -> usize {
+    let size_bytes = size_bytes as usize;
+    size_bytes.div_ceil(BLOCK_BYTES) + usize::from(size_bytes > DIRECT_MAX_BYTES)
+}
 
 /// How a partition is divided.
 #[derive(Clone, Copy, Debug)]
@@ -63,40 +76,74 @@ impl Layout {
 pub(crate) struct Entry {
     pub(crate) slot: u16,
     pub(crate) size_bytes: u32,
+    /// Those of its content, and then that of its list, if it has one.
     pub(crate) blocks: Vec<u16>,
 }
 
 impl Entry {
+    pub(crate) fn has_list(&self) -> bool {
+        self.size_bytes as usize > DIRECT_MAX_BYTES
+    }
+
+    fn content_blocks(&self) -> usize {
+        (self.size_bytes as usize).div_ceil(BLOCK_BYTES)
+    }
+
+    /// The numbers of the blocks of its content.
+    pub(crate) fn encode_list(&self) -> Vec<u8> {
+        let mut list = Vec::new();
+        for block in self.blocks.iter().take(self.content_blocks()) {
+            Writer::new(&mut list).u16(*block);
+        }
+        list
+    }
+
+    /// Takes the blocks of its content from the start of `bytes`, and returns that part.
+    pub(crate) fn decode_list<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], DecodeError> {
+        let (list, own) = (Reader::new(bytes).bytes(2 * self.content_blocks())?, self.blocks.pop());
+        self.blocks.extend(list.as_chunks().0.iter().map(|it| u16::from_le_bytes(*it)).chain(own));
+        Ok(list)
+    }
+
     pub(crate) fn encode(&self, digest: Digest) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(ENTRY_BYTES);
         let mut writer = Writer::new(&mut bytes);
         writer.bytes(MAGIC).u16(self.slot).bytes(&digest.0).u32(self.size_bytes);
-        for block in &self.blocks {
-            writer.u16(*block);
-        }
+        match self.blocks.last().filter(|_| self.has_list()) {
+            Some(block) => writer.u16(*block).u32(crc32c(&self.encode_list())),
+            None => writer.bytes(&self.encode_list()),
+        };
         let checksum = crc32c(&bytes);
         Writer::new(&mut bytes).u32(checksum);
         bytes.resize(ENTRY_BYTES, 0);
         bytes
     }
 
-    /// The entry that was read from this slot.
-    pub(crate) fn decode(bytes: &[u8], slot: u16) -> Result<(Digest, Entry), DecodeError> {
+    /// The entry that was read from this slot, and the checksum of its list, if that has yet to be read.
+    pub(crate) fn decode(
+        bytes: &[u8],
+        slot: u16,
+    ) -> Result<(Digest, Entry, Option<u32>), DecodeError> {
         let mut reader = Reader::new(bytes);
         ensure(reader.bytes(MAGIC.len())? == MAGIC && reader.u16()? == slot)?;
         let (digest, size_bytes) = (Digest::decode(&mut reader)?, reader.u32()?);
         ensure(size_bytes as usize <= BLOB_MAX_BYTES)?;
-        let count = (size_bytes as usize).div_ceil(BLOCK_BYTES);
-        let blocks = (0..count).map(|_| reader.u16()).collect::<Result<_, _>>()?;
+        let (mut entry, mut list) = (Entry { slot, size_bytes, blocks: Vec::new() }, None);
+        if entry.has_list() {
+            entry.blocks.push(reader.u16()?);
+            list = Some(reader.u32()?);
+        } else {
+            entry.decode_list(reader.bytes(2 * entry.content_blocks())?)?;
+        }
         let checksum = crc32c(&bytes[..bytes.len() - reader.remaining()]);
         ensure(reader.u32()? == checksum)?;
-        Ok((digest, Entry { slot, size_bytes, blocks }))
+        Ok((digest, entry, list))
     }
 
     /// The block with this index, and how many of its bytes belong to the blob.
     pub(crate) fn block(&self, index: u32) -> Option<(u16, usize)> {
         let block = *self.blocks.get(index as usize)?;
-        Some((block, block_bytes(self.size_bytes, index)))
+        Some((block, block_bytes(self.size_bytes, index))).filter(|(_, length)| *length > 0)
     }
 }
 

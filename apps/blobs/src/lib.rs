@@ -15,6 +15,6 @@ mod store;
 mod tests;
 mod transfer;
 
-pub use directory::BLOCK_BYTES;
+pub use directory::{BLOCK_BYTES, blocks_for};
 pub use store::{Error, Event, Id, Store};
 pub use transfer::{Blobs, Output};

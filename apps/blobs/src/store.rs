@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::LiteMap;
+use base::checksum::crc32c;
 use base::limits::BLOB_MAX_BYTES;
 use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
 use bytes::Bytes;
@@ -66,7 +67,8 @@ pub enum Error {
 /// A blob that is being written.
 struct Draft {
     entry: Entry,
-    hasher: Hasher,
+    /// `None` if the writer computes the digest.
+    hasher: Option<Hasher>,
     /// The start of the next block.
     tail: Vec<u8>,
     /// The number of its blocks that wait for the disk.
@@ -100,6 +102,8 @@ pub struct Store {
     /// The tag of all requests.
     tag: u64,
     is_open: bool,
+    /// The entry whose list is being read, with the checksum of that.
+    unlisted: Option<(Digest, Entry, u32)>,
     blobs: LiteMap<Digest, Entry>,
     drafts: LiteMap<Id, Draft>,
     slots: Usage,
@@ -120,6 +124,7 @@ impl Store {
             pool,
             tag,
             is_open: false,
+            unlisted: None,
             blobs: LiteMap::new(),
             drafts: LiteMap::new(),
             slots: Usage::new(layout.entries),
@@ -164,8 +169,16 @@ impl Store {
         let slot = self.slots.take().ok_or(Error::Full)?;
         let entry = Entry { slot, size_bytes: 0, blocks: Vec::new() };
         let id = self.next_id();
-        self.drafts.insert(id, Draft { entry, hasher: Hasher::new(), tail: Vec::new(), queued: 0 });
+        self.drafts
+            .insert(id, Draft { entry, hasher: Some(Hasher::new()), tail: Vec::new(), queued: 0 });
         Ok(id)
+    }
+
+    /// The writer hashes the bytes anyway, so [`Store::commit`] takes its digest on trust.
+    pub fn skip_hashing(&mut self, id: Id) {
+        if let Some(draft) = self.drafts.get_mut(&id) {
+            draft.hasher = None;
+        }
     }
 
     /// Appends some of `bytes`, and returns how many. After 0, [`Event::Writable`] follows.
@@ -186,7 +199,9 @@ impl Store {
         }
         let taken = &bytes[..bytes.len().min(BLOCK_BYTES - draft.tail.len())];
         draft.tail.extend_from_slice(taken);
-        draft.hasher.update(taken);
+        if let Some(hasher) = &mut draft.hasher {
+            hasher.update(taken);
+        }
         draft.entry.size_bytes += taken.len() as u32;
         if draft.tail.len() == BLOCK_BYTES {
             self.write_tail(id);
@@ -197,15 +212,27 @@ impl Store {
     /// Ends a write. [`Event::Written`] follows, unless it has come before.
     ///
     /// # Errors
-    /// If the digest is not the expected one, or the write has ended. It is aborted then.
+    /// If the digest is not the expected one, the disk is full, or the write has ended. It is aborted then.
     pub fn commit(&mut self, id: Id, expected: Digest) -> Result<(), Error> {
+        self.write_tail(id);
         let draft = self.drafts.get_mut(&id).ok_or(Error::Missing)?;
-        if draft.hasher.clone().finish() != expected {
+        if draft.hasher.take().is_some_and(|hasher| hasher.finish() != expected) {
             self.abort(id);
             return Err(Error::Damaged);
         }
+        let mut list = None;
+        if draft.entry.has_list() {
+            let Some(block) = self.blocks.take() else {
+                self.abort(id);
+                return Err(Error::Full);
+            };
+            draft.entry.blocks.push(block);
+            list = Some((self.layout.block_sector(block), draft.entry.encode_list()));
+        }
         let (slot, entry) = (draft.entry.slot, draft.entry.encode(expected));
-        self.write_tail(id);
+        if let Some((sector, list)) = list {
+            self.push_write(Purpose::Prepare(id), sector, list);
+        }
         self.flush(Purpose::Prepare(id));
         self.push_write(Purpose::Prepare(id), self.layout.entry_sector(slot), entry);
         self.flush(Purpose::Commit(id, expected));
@@ -305,15 +332,32 @@ impl Store {
 
     /// An unreadable entry counts as free: other nodes have its blob, too.
     fn handle_entry(&mut self, slot: u16, bytes: Option<&[u8]>) {
-        if let Some(Ok((digest, entry))) = bytes.map(|bytes| Entry::decode(bytes, slot)) {
-            if !self.blobs.contains_key(&digest) && self.blocks.claim(&entry.blocks) {
-                self.slots.claim(&[slot]);
-                self.blobs.insert(digest, entry);
-            } else {
-                self.erase_slot(slot);
+        let bytes = bytes.unwrap_or_default();
+        if let Some((digest, mut entry, checksum)) = self.unlisted.take() {
+            if entry.decode_list(bytes).map(crc32c) == Ok(checksum) {
+                self.adopt(digest, entry);
+            }
+        } else if let Ok((digest, entry, list)) = Entry::decode(bytes, slot) {
+            match list {
+                None => self.adopt(digest, entry),
+                Some(checksum) if entry.blocks[0] < self.layout.blocks => {
+                    let sector = self.layout.block_sector(entry.blocks[0]);
+                    self.unlisted = Some((digest, entry, checksum));
+                    return self.push_read(Purpose::Open { slot }, sector, BLOCK_BYTES);
+                }
+                Some(_) => {}
             }
         }
         self.open_from(slot + 1);
+    }
+
+    fn adopt(&mut self, digest: Digest, entry: Entry) {
+        if !self.blobs.contains_key(&digest) && self.blocks.claim(&entry.blocks) {
+            self.slots.claim(&[entry.slot]);
+            self.blobs.insert(digest, entry);
+        } else {
+            self.erase_slot(entry.slot);
+        }
     }
 
     /// The new copy replaces an older one, which may be damaged.

@@ -1,7 +1,7 @@
 //! Fetches blobs from other nodes, and serves theirs.
 //!
-//! The receiver asks for one block at a time, so the sender keeps no state, and a fetch takes little memory
-//! and little of the link. Nothing is stored unless it has the wanted digest.
+//! The receiver asks for each block, a few at a time, so the sender keeps no state, and a fetch takes little
+//! memory and little of the link. Nothing is stored unless it has the wanted digest.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,18 +10,22 @@ use base::codec::DecodeError;
 use base::limits::BLOB_SERVED_MAX;
 use base::{Duration, Instant, LiteMap, NodeId};
 use block::BlockRequest;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use crypto::Digest;
 
-use crate::directory::block_bytes;
+use crate::directory::{BLOCK_BYTES, block_bytes, blocks_for};
 use crate::message::{Content, Message};
 use crate::scrub::Scrubber;
 use crate::store::{Error, Event, Id, Store};
 
 /// A request is repeated after this time …
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
-/// … and the fetch fails after so many repetitions in all, so that a slow sender cannot hold it for long.
+/// … and the fetch fails after so many repetitions, so that a slow sender cannot hold it for long.
 const REPETITIONS_MAX: u32 = 10;
+/// One of them is forgiven for so many blocks, or a large blob would never cross a busy host.
+const BLOCKS_PER_REPETITION: u32 = 32;
+/// So many blocks are asked for at once, and one less for each repetition: the sender may be at its limit.
+const WINDOW: u32 = 4;
 
 /// An action that can be carried out immediately, or a result.
 #[derive(Debug)]
@@ -43,10 +47,10 @@ struct Fetch {
     from: NodeId,
     size_bytes: u32,
     write: Id,
-    /// The index of the next block.
+    /// The index of the next block to write.
     index: u32,
-    /// What the store has not taken yet of the previous one.
-    unwritten: Bytes,
+    /// That block and the following ones that were asked for. One is empty until it has arrived.
+    window: VecDeque<Bytes>,
     /// When to ask again, while a request is unanswered.
     repeat_at: Option<Instant>,
     repetitions: u32,
@@ -83,7 +87,7 @@ impl Blobs {
         if self.fetches.contains_key(&digest) {
             return;
         }
-        let fits = u64::from(size_bytes) <= self.store.free_bytes();
+        let fits = (blocks_for(size_bytes) * BLOCK_BYTES) as u64 <= self.store.free_bytes();
         let write = match if fits { self.store.begin() } else { Err(Error::Full) } {
             Ok(write) => write,
             Err(error) => return self.outputs.push_back(Output::Fetched(digest, Err(error))),
@@ -93,7 +97,7 @@ impl Blobs {
             size_bytes,
             write,
             index: 0,
-            unwritten: Bytes::new(),
+            window: VecDeque::new(),
             repeat_at: None,
             repetitions: 0,
             is_committed: false,
@@ -118,12 +122,13 @@ impl Blobs {
             self.serve(from, message);
             return Ok(());
         }
-        let is_awaited =
-            |it: &&mut Fetch| (it.from, it.index) == (from, index) && it.repeat_at.is_some();
-        let Some(fetch) = self.fetches.get_mut(&digest).filter(is_awaited) else { return Ok(()) };
+        let fetch = self.fetches.get_mut(&digest).filter(|it| it.from == from);
+        let Some(fetch) = fetch else { return Ok(()) };
+        let place = fetch.window.get_mut(index.wrapping_sub(fetch.index) as usize);
+        let Some(place) = place.filter(|it| it.is_empty()) else { return Ok(()) };
         match message.content {
             Content::Block(block) if block.len() == block_bytes(fetch.size_bytes, index) => {
-                (fetch.unwritten, fetch.index, fetch.repeat_at) = (block, index + 1, None);
+                (*place, fetch.repeat_at) = (block, None);
                 self.advance(digest, now);
             }
             Content::Block(_) => self.end(digest, Err(Error::Damaged)),
@@ -140,6 +145,7 @@ impl Blobs {
             |(_, fetch): &(&Digest, &mut Fetch)| fetch.repeat_at.is_some_and(|at| at <= now);
         while let Some((&digest, fetch)) = self.fetches.iter_mut().find(is_late) {
             (fetch.repeat_at, fetch.repetitions) = (None, fetch.repetitions + 1);
+            fetch.window.clear();
             if fetch.repetitions > REPETITIONS_MAX {
                 self.end(digest, Err(Error::Timeout));
             } else {
@@ -211,23 +217,32 @@ impl Blobs {
         }
     }
 
-    /// Writes what has arrived, and then asks for the next block or commits.
+    /// Writes what has arrived, and then asks for further blocks or commits.
     fn advance(&mut self, digest: Digest, now: Instant) {
         let Some(fetch) = self.fetches.get_mut(&digest) else { return };
-        while !fetch.unwritten.is_empty() {
-            match self.store.write(fetch.write, &fetch.unwritten) {
-                Ok(0) => return,
-                Ok(count) => fetch.unwritten.advance(count),
+        while let Some(block) = fetch.window.front().filter(|it| !it.is_empty()) {
+            // The store takes a whole block or nothing.
+            match self.store.write(fetch.write, block) {
+                Ok(0) => break,
+                Ok(_) => (_, fetch.index) = (fetch.window.pop_front(), fetch.index + 1),
                 Err(error) => return self.end(digest, Err(error)),
             }
+            if fetch.index.is_multiple_of(BLOCKS_PER_REPETITION) {
+                fetch.repetitions = fetch.repetitions.saturating_sub(1);
+            }
         }
-        if fetch.repeat_at.is_some() || fetch.is_committed {
+        let end = fetch.index + WINDOW.saturating_sub(fetch.repetitions).max(1);
+        let end = end.min(fetch.size_bytes.div_ceil(BLOCK_BYTES as u32));
+        for index in fetch.index + fetch.window.len() as u32..end {
+            fetch.window.push_back(Bytes::new());
+            let request = Message { digest, index, content: Content::Request };
+            self.outputs.push_back(Output::Send(fetch.from, request.encode()));
+        }
+        if fetch.window.iter().any(Bytes::is_empty) {
+            fetch.repeat_at.get_or_insert(now + REPEAT_AFTER);
+        }
+        if !fetch.window.is_empty() || fetch.is_committed {
             return;
-        }
-        if block_bytes(fetch.size_bytes, fetch.index) > 0 {
-            fetch.repeat_at = Some(now + REPEAT_AFTER);
-            let (from, index) = (fetch.from, fetch.index);
-            return self.send(from, &Message { digest, index, content: Content::Request });
         }
         fetch.is_committed = true;
         if let Err(error) = self.store.commit(fetch.write, digest) {

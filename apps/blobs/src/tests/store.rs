@@ -3,7 +3,7 @@
 use base::limits::BLOB_MAX_BYTES;
 
 use super::*;
-use crate::directory::Entry;
+use crate::directory::{DIRECT_MAX_BYTES, Entry};
 
 #[test]
 fn blobs_of_any_size_survive_a_crash() {
@@ -58,14 +58,59 @@ fn a_full_partition_refuses_blobs_until_others_are_removed() {
     assert_eq!(node.verified().len(), 5);
 }
 
+/// Stores a blob without hashing it. Each block begins with its index.
+fn put_large(node: &mut Node, size_bytes: usize) -> Result<Digest, Error> {
+    let (id, digest) = (node.blobs.store.begin()?, Digest::of(&size_bytes.to_le_bytes()));
+    node.blobs.store.skip_hashing(id);
+    for start in (0..size_bytes).step_by(BLOCK_BYTES) {
+        let mut block = vec![0; BLOCK_BYTES.min(size_bytes - start)];
+        block[0] = (start / BLOCK_BYTES) as u8;
+        node.blobs.store.write(id, &block).inspect_err(|_| node.blobs.store.abort(id))?;
+        while let Some(request) = node.blobs.store.poll_request() {
+            node.carry_out(request);
+        }
+    }
+    node.blobs.store.commit(id, digest)?;
+    node.run();
+    Ok(digest)
+}
+
 #[test]
 fn the_size_of_a_blob_is_limited() {
-    let mut node = Node::new(40 * SECTORS);
-    let bytes = vec![7; BLOB_MAX_BYTES + 1];
-    assert_eq!(node.put(&bytes), Err(Error::TooLarge));
-    let digest = node.put(&bytes[1..]).unwrap();
+    let mut node = Node::new(130 * SECTORS);
+    assert_eq!(put_large(&mut node, BLOB_MAX_BYTES + 1), Err(Error::TooLarge));
+    let digest = put_large(&mut node, BLOB_MAX_BYTES).unwrap();
     node.crash(&mut Prng::new(1));
     assert_eq!(node.blobs.store.size_bytes(&digest), Some(BLOB_MAX_BYTES as u32));
+}
+
+#[test]
+fn a_large_blob_has_a_list_of_blocks_that_must_fit_and_be_intact() {
+    let mut node = Node::new(17 * SECTORS);
+    let room = node.blobs.store.free_bytes() as usize;
+    assert_eq!(put_large(&mut node, room), Err(Error::Full));
+    for (size, blocks) in [(DIRECT_MAX_BYTES, 1_024), (DIRECT_MAX_BYTES + 1, 1_026)] {
+        let mut node = Node::new(17 * SECTORS);
+        let digest = put_large(&mut node, size).unwrap();
+        node.crash(&mut Prng::new(1));
+        assert_eq!(room - node.blobs.store.free_bytes() as usize, blocks * BLOCK_BYTES);
+        let bytes = node.get(&digest);
+        assert_eq!((bytes.len(), crate::blocks_for(size as u32)), (size, blocks));
+        assert!(bytes.chunks(BLOCK_BYTES).enumerate().all(|(index, it)| it[0] == index as u8));
+
+        node.durable.last_entry().unwrap().get_mut()[0] ^= 8;
+        node.crash(&mut Prng::new(1));
+        assert_eq!(node.blobs.store.size_bytes(&digest).is_some(), size == DIRECT_MAX_BYTES);
+    }
+}
+
+#[test]
+fn a_small_blob_has_the_entry_of_release_0_2_0() {
+    let entry = Entry { slot: 1, size_bytes: 0x4001, blocks: vec![7, 5] };
+    let mut bytes = [&b"COTBLOB1\x01\0"[..], &[9; 32], &[1, 0x40, 0, 0, 7, 0, 5, 0]].concat();
+    bytes.extend(base::checksum::crc32c(&bytes).to_le_bytes());
+    assert!(entry.encode(Digest([9; 32])).starts_with(&bytes));
+    assert_eq!(Entry::decode(&bytes, 1), Ok((Digest([9; 32]), entry, None)));
 }
 
 #[test]
@@ -102,6 +147,8 @@ fn forged_and_damaged_entries_are_ignored() {
         entry(1, 1, &[62]),
         entry(1, 20_000, &[5, 5]),
         entry(1, u32::MAX, &[5]),
+        entry(1, 20 << 20, &[5]),
+        entry(1, 20 << 20, &[62]),
         entry(2, 1, &[5]),
     ];
     for bit in 0..52 * 8 {

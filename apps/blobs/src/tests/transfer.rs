@@ -98,3 +98,26 @@ fn a_flood_of_requests_takes_bounded_memory() {
         assert_eq!(std::mem::take(&mut node.sent).len(), BLOB_SERVED_MAX);
     }
 }
+
+#[test]
+fn a_long_fetch_overlaps_its_requests_and_outlasts_many_losses() {
+    const BLOCKS: usize = 480;
+    let (mut source, mut target) = (Node::new(8 * SECTORS), Node::new(8 * SECTORS));
+    let digest = source.put(&vec![7; BLOCKS * BLOCK_BYTES]).unwrap();
+    target.blobs.fetch(digest, (BLOCKS * BLOCK_BYTES) as u32, id(1), target.now);
+    for round in 1..BLOCKS / 2 {
+        target.run();
+        for (_, request) in target.sent.drain(..).filter(|_| round % 12 > 0) {
+            source.blobs.handle_message(id(2), &request.into(), source.now).unwrap();
+        }
+        source.run();
+        if source.sent.is_empty() {
+            target.now += Duration::from_millis(500);
+            target.blobs.handle_timeout(target.now);
+        }
+        for (_, block) in source.sent.drain(..).rev() {
+            target.blobs.handle_message(id(1), &block.into(), target.now).unwrap();
+        }
+    }
+    assert_eq!(target.fetched, [Ok(())]);
+}

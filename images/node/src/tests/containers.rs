@@ -274,7 +274,7 @@ fn invalid_images_are_rejected_with_the_reason_and_leave_nothing() {
 fn images_of_any_size_are_streamed_until_the_disk_is_full() {
     let mut world = World::with_containers();
     let valid = server(200, "v1");
-    for size in [PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, BLOB_MAX_BYTES] {
+    for size in [PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 16 << 20] {
         let binary = padded(valid.clone(), size);
         let answer = succeed(&mut world, "PUT", &format!("/v1/images/a{size}"), &binary);
         assert!(answer.contains(&crypto::Digest::of(&binary).to_string()), "{answer}");

@@ -39,7 +39,7 @@ pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: In
     let alone = if settings.contains("coterie.id=") { "" } else { "coterie.id=1 coterie.peers=1" };
     let line = format!("{alone} coterie.cluster=1 coterie.format=yes");
     let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
-    // With containers, it has room for the largest image.
+    // With containers, it has room for an image of 19 MiB.
     let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
     let images = has_containers.then(|| (store::Kind::IMAGES, Pool::on_heap(1, 4 * PAGE_BYTES)));
     let hardware = Hardware::simulated(packets.clone(), disk_sectors, 48 << 20)

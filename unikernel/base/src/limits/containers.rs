@@ -1,7 +1,7 @@
 //! Limits of images on the disk, and of containers on a node.
 
 /// Maximum size of a blob: an image.
-pub const BLOB_MAX_BYTES: usize = super::WASM_MODULE_MAX_BYTES;
+pub const BLOB_MAX_BYTES: usize = 128 * 1_024 * 1_024;
 
 /// Maximum number of blobs on a node. A small partition holds fewer: one for each 128 KiB.
 pub const BLOBS_MAX: usize = 256;
@@ -16,7 +16,11 @@ pub const BLOB_SCRUB_STEP_BLOCKS: u32 = 4;
 /// An upload without progress for this long is given up, because others may be waiting.
 pub const UPLOAD_IDLE_MAX_MS: u64 = 5_000;
 
-/// The fuel of one slice of a container. The node does its other work between slices.
+/// A slice of background work, such as a container's, ends after this time even if the node has nothing else
+/// to do.
+pub const SLICE_MAX_US: u64 = 2_000;
+
+/// The fuel of a container's slice where time does not pass by itself, as in the simulator.
 pub const CONTAINER_SLICE_FUEL: u64 = 20_000;
 
 /// The fuel per second for a thousandth of a processor.
@@ -40,8 +44,11 @@ pub const TUNNELS_MAX: usize = 4_096;
 /// The buffers of all connections between the services of one node. Beyond that, each gets a small one.
 pub const LOCAL_STREAMS_MAX_BYTES: usize = 256 * 1_024;
 
-/// A migration is given up if its target is not ready after this time. It may have to fetch the image.
+/// A migration is given up if its target is not ready after this time …
 pub const MIGRATION_PREPARATION_MAX_MS: u64 = 30_000;
+
+/// … and this much for each MiB of the image, which it may have to fetch and translate.
+pub const MIGRATION_PREPARATION_PER_MIB_MS: u64 = 4_000;
 
 /// It is given up if the target acknowledges nothing for this long …
 pub const MIGRATION_SILENCE_MAX_MS: u64 = 2_000;
