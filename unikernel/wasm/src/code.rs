@@ -9,7 +9,10 @@
 //! The frame of a callee begins at its first argument, and it leaves its results there. Most instructions
 //! name slots by one byte, so they reach only the first [`WINDOW`]; others are moved through a scratch slot.
 //! An instruction that computes a value also leaves it in the accumulator, a processor register from which
-//! the next one can read it sooner.
+//! the next one can read it sooner. A vector takes two slots.
+//!
+//! The code is divided into banks of whole functions, because a node's heap may have no hole for all of it.
+//! An address is the number of a bank and an offset in it; branches only name the offset.
 
 use base::limits::{WASM_ARITY_MAX, WASM_ITEMS_MAX, WASM_LOCALS_MAX, WASM_OPERANDS_MAX};
 
@@ -25,12 +28,23 @@ pub(crate) const SCRATCH_SLOTS: usize = 3;
 /// How many slots a call clears, from the zero slot on. [`op::CLEAR`] clears the remaining locals.
 pub(crate) const CLEARED_BY_CALL: usize = 12;
 
-/// The most instructions that the interpreter runs before it returns to its outer loop. The code of a module
-/// ends with this much padding.
+/// The most instructions that the interpreter runs before it returns to its outer loop. Each bank ends with
+/// this much padding.
 pub(crate) const BURST: usize = 1_024;
 
-/// Branch targets have 24 bits.
-pub(crate) const INSTRUCTIONS_MAX: usize = 1 << 24;
+/// The bits of an offset in a bank.
+pub(crate) const BANK_BITS: u32 = 24;
+
+pub(crate) const BANKS_MAX: usize = 1 << (u32::BITS - BANK_BITS);
+
+/// Each bank begins with the instructions at [`LEAVE_PC`] and [`RETURN_PC`], so no branch leads to offset 0.
+pub(crate) const BANK_HEADER: usize = 2;
+
+/// The bank of an address, and the offset in it.
+#[inline(always)]
+pub(crate) const fn split(pc: u32) -> (usize, usize) {
+    ((pc >> BANK_BITS) as usize, pc as usize % (1 << BANK_BITS))
+}
 
 /// Every module has [`op::LEAVE`] here: the return address of calls from outside the module.
 pub(crate) const LEAVE_PC: u32 = 0;
@@ -40,7 +54,7 @@ pub(crate) const RETURN_PC: u32 = 1;
 
 const _: () = assert!(WASM_ARITY_MAX + SCRATCH_SLOTS + CLEARED_BY_CALL <= WINDOW);
 const _: () = assert!(WASM_LOCALS_MAX + SCRATCH_SLOTS + WASM_OPERANDS_MAX < u16::MAX as usize);
-const _: () = assert!(2 * WASM_ITEMS_MAX <= u16::MAX as usize);
+const _: () = assert!(WASM_ITEMS_MAX <= u16::MAX as usize);
 
 /// Operations. Loads, stores and numeric instructions keep their WebAssembly opcodes.
 pub(crate) mod op {
@@ -49,8 +63,8 @@ pub(crate) mod op {
     pub(crate) const HOST_CALL: u8 = 0x01; // function `imm`
     pub(crate) const INITIALIZE: u8 = 0x02; // slot 0 counts the segments
     pub(crate) const MEMORY_GROW: u8 = 0x03;
-    pub(crate) const MEMORY_INIT: u8 = 0x04; // segment `y`
-    pub(crate) const DROP_SEGMENT: u8 = 0x05; // segment `y`
+    pub(crate) const MEMORY_INIT: u8 = 0x04; // segment `imm`
+    pub(crate) const DROP_SEGMENT: u8 = 0x05; // segment `imm`
     pub(crate) const TABLE_GET: u8 = 0x06; // table `z`, as for the next five
     pub(crate) const TABLE_SET: u8 = 0x07;
     pub(crate) const TABLE_SIZE: u8 = 0x08;
@@ -59,6 +73,9 @@ pub(crate) mod op {
     pub(crate) const TABLE_COPY: u8 = 0x0b; // from table `y`
     pub(crate) const TABLE_INIT: u8 = 0x0c; // from segment `y` to table `z`
     pub(crate) const REF_FUNC: u8 = 0x0d; // function `imm`
+    pub(crate) const NEW_EXCEPTION: u8 = 0x22; // with tag `z`
+    pub(crate) const THROW: u8 = 0x23;
+    pub(crate) const CATCH: u8 = 0x24; // if it has tag `z`, adds its payload and skips an instruction
 
     pub(crate) const UNREACHABLE: u8 = 0x0e;
     pub(crate) const BR: u8 = 0x0f; // to `target`
@@ -90,6 +107,16 @@ pub(crate) mod op {
 
     /// Added to an integer comparison: branch to `target` if it holds for `a` and `b` or `short`.
     pub(crate) const BRANCH_IF: u8 = 0x90;
+}
+
+/// SIMD instructions keep their opcodes. They compute `x` from `y`, `z`, and if need be from `x` + 4.
+pub(crate) mod vector {
+    /// The handler number of opcode 0.
+    pub(crate) const FIRST_HANDLER: u16 = 0x700;
+
+    pub(crate) const CONST: u8 = 0x0c;
+    pub(crate) const SHUFFLE: u8 = 0x0d;
+    pub(crate) const BITSELECT: u8 = 0x52;
 }
 
 /// Where an instruction finds its operands: a set of these bits.
@@ -133,7 +160,18 @@ impl Instr {
         Instr { handler: handler_number(op, form::SLOTS), bytes: [0; 2], imm: 0 }
     }
 
-    /// The operation, or `None` if the handler is that of a pair.
+    pub(crate) fn vector(opcode: u8) -> Instr {
+        Instr { handler: vector::FIRST_HANDLER | u16::from(opcode), bytes: [0; 2], imm: 0 }
+    }
+
+    /// Whether it names an offset in its bank. It must not be paired yet.
+    pub(crate) fn has_target(&self) -> bool {
+        const FIRST_BRANCH: u8 = op::I32_EQ + op::BRANCH_IF;
+        matches!(self.op(), Some(op::BR | op::RETURN | op::RETURN_VALUE | FIRST_BRANCH..))
+            && self.target() != 0
+    }
+
+    /// The operation, or `None` if the handler is that of a pair or of vectors.
     pub(crate) fn op(&self) -> Option<u8> {
         u8::try_from(self.handler >> 2).ok()
     }

@@ -43,10 +43,12 @@ pub enum Problem {
     #[error("the module uses the unsupported proposal '{0}'")]
     Unsupported(Proposal),
     /// The module exceeds a limit.
-    #[error("the module is too large: more than {limit} {what}")]
+    #[error("the module is too large: it has at least {need} {what}, and the limit is {limit}")]
     TooLarge {
         /// What is counted, in the plural.
         what: &'static str,
+        /// How many are known so far.
+        need: usize,
         /// How many are allowed.
         limit: usize,
     },
@@ -61,13 +63,11 @@ pub enum Problem {
 pub enum Proposal {
     ComponentModel,
     CustomPageSizes,
-    ExceptionHandling,
-    ExtendedConst,
     FunctionReferences,
     Gc,
     Memory64,
     MultiMemory,
-    Simd,
+    RelaxedSimd,
     StackSwitching,
     Threads,
     WideArithmetic,
@@ -78,13 +78,11 @@ impl fmt::Display for Proposal {
         f.write_str(match self {
             Proposal::ComponentModel => "component-model",
             Proposal::CustomPageSizes => "custom-page-sizes",
-            Proposal::ExceptionHandling => "exception-handling",
-            Proposal::ExtendedConst => "extended-const",
             Proposal::FunctionReferences => "function-references",
             Proposal::Gc => "gc",
             Proposal::Memory64 => "memory64",
             Proposal::MultiMemory => "multi-memory",
-            Proposal::Simd => "simd",
+            Proposal::RelaxedSimd => "relaxed-simd",
             Proposal::StackSwitching => "stack-switching",
             Proposal::Threads => "threads",
             Proposal::WideArithmetic => "wide-arithmetic",

@@ -12,6 +12,12 @@ pub(crate) const CHUNK: usize = 256;
 /// An instruction that leaves the interpreter's inner loop.
 pub(crate) const SLOW: usize = 16;
 
+/// Computing a vector, beyond the 1 of any instruction.
+pub(crate) const VECTOR: usize = 2;
+
+/// Allocating an exception, and its share of a garbage collection.
+pub(crate) const EXCEPTION: usize = 64;
+
 /// The most table elements that one step writes.
 pub(crate) const STEP_ELEMENTS: u32 = 256;
 

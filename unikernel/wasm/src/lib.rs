@@ -1,8 +1,8 @@
 //! A WebAssembly runtime whose complete state is plain data, so that a program can be paused at any
 //! instruction, hashed, sent to another machine and resumed there.
 //!
-//! It runs WebAssembly 2.0 without SIMD, plus tail calls. It has no clock, does no I/O and never calls its
-//! embedder, and each call does a bounded amount of work.
+//! It runs WebAssembly 2.0, plus tail calls, exceptions and extended constants. It has no clock, does no I/O
+//! and never calls its embedder, and each call does a bounded amount of work.
 //!
 //! - A [`Translator`] validates a binary piece by piece and produces a [`Module`], which instances share.
 //! - An [`Instance`] runs for a given amount of fuel, and [stops](Stop) when it calls an import.
@@ -30,6 +30,7 @@ extern crate alloc;
 
 mod code;
 mod error;
+mod exceptions;
 mod fuel;
 mod heap;
 mod instance;

@@ -18,7 +18,8 @@ pub struct Limits {
     pub memory_bytes: u64,
     /// Total size of the chunks that have been written: beyond it, a write traps.
     pub touched_bytes: u64,
-    /// Locals and operands of all active calls, at 8 bytes each: beyond it, a call traps.
+    /// Locals and operands of all active calls, at 8 bytes each: beyond it, a call traps. Exceptions may
+    /// take as much again.
     pub stack_bytes: u32,
     /// Number of active calls, which take 8 bytes each: beyond it, a call traps.
     pub call_depth: u32,

@@ -8,7 +8,7 @@ use core::ops::Range;
 
 use crypto::Digest;
 
-use crate::code::Instr;
+use crate::code::{BANK_BITS, BANK_HEADER, BURST, Instr, split};
 use crate::memory::Bytes;
 use crate::types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableType, ValType};
 
@@ -22,7 +22,7 @@ pub struct Module {
     /// A checksum of the code, which differs between translators that disagree.
     pub(crate) fingerprint: u64,
     pub(crate) heap_bytes: usize,
-    pub(crate) code: Vec<Instr>,
+    pub(crate) banks: Vec<Vec<Instr>>,
     pub(crate) constants: Vec<u64>,
     pub(crate) types: Vec<TypeEntry>,
     pub(crate) val_types: Vec<ValType>,
@@ -32,6 +32,13 @@ pub struct Module {
     pub(crate) tables: Vec<TableType>,
     pub(crate) memory: Option<Bounds>,
     pub(crate) globals: Vec<Global>,
+    /// The type of each.
+    pub(crate) tags: Vec<u16>,
+    pub(crate) pads: Vec<LandingPad>,
+    /// Sorted by address.
+    pub(crate) regions: Vec<Region>,
+    /// Of each [`Constant::Operation`].
+    pub(crate) operands: Vec<[Constant; 2]>,
     pub(crate) imports: Vec<ImportEntry>,
     /// Sorted by name.
     pub(crate) exports: Vec<ExportEntry>,
@@ -65,14 +72,39 @@ impl Span {
     }
 }
 
+/// Where in `val_types` the parameters of a type begin; the results follow.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TypeEntry {
-    /// Where in `val_types` the parameters begin; the results follow.
+pub(crate) struct Lists {
     pub(crate) start: u32,
     pub(crate) params: u8,
     pub(crate) results: u8,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TypeEntry {
+    pub(crate) values: Lists,
+    /// The same, with each vector twice.
+    pub(crate) slots: Lists,
     /// The first type that is equal to this one.
     pub(crate) canonical: u16,
+}
+
+/// Where a function continues with an exception, and the slot in which it expects that.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct LandingPad {
+    pub(crate) pc: u32,
+    pub(crate) slot: u16,
+}
+
+/// The code up to the next region, and the index of its landing pad.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Region {
+    pub(crate) start: u32,
+    pub(crate) pad: u32,
+}
+
+impl Region {
+    pub(crate) const NO_PAD: u32 = u32::MAX;
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -81,6 +113,7 @@ pub(crate) struct Function {
     pub(crate) frame_slots: u16,
     /// A canonical type index.
     pub(crate) ty: u16,
+    /// In slots.
     pub(crate) params: u8,
     /// Whether it is named outside function bodies, so that `ref.func` may name it.
     pub(crate) is_declared: bool,
@@ -89,8 +122,16 @@ pub(crate) struct Function {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Global {
     pub(crate) ty: GlobalType,
-    /// `None` for an import.
-    pub(crate) initial: Option<Constant>,
+    /// The first of its slots among those of the module's globals.
+    pub(crate) slot: u32,
+    /// For each of them; `None` for an import.
+    pub(crate) initial: Option<[Constant; 2]>,
+}
+
+impl Global {
+    pub(crate) fn slots(&self) -> Range<usize> {
+        self.slot as usize..self.slot as usize + self.ty.value.slots()
+    }
 }
 
 /// A constant expression.
@@ -98,7 +139,24 @@ pub(crate) struct Global {
 pub(crate) enum Constant {
     Bits(u64),
     Function(u32),
+    /// The slot of an imported global.
     Global(u32),
+    Operation {
+        opcode: u8,
+        operands: u32,
+    },
+}
+
+impl Constant {
+    /// Adds, subtracts or multiplies integers.
+    pub(crate) fn compute(opcode: u8, [a, b]: [u64; 2]) -> u64 {
+        let result = match opcode {
+            0x6a | 0x7c => a.wrapping_add(b),
+            0x6b | 0x7d => a.wrapping_sub(b),
+            _ => a.wrapping_mul(b),
+        };
+        if opcode < 0x7c { (result as u32).into() } else { result }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -226,8 +284,50 @@ impl Module {
     /// The function whose code includes `pc`.
     pub(crate) fn function_at(&self, pc: u32) -> Option<u32> {
         let following = self.functions.partition_point(|function| function.entry <= pc);
-        let is_padding = pc as usize + crate::code::BURST >= self.code.len();
-        (following as u32).checked_sub(1).filter(|_| !is_padding)
+        (following as u32).checked_sub(1).filter(|_| self.instruction(pc).is_some())
+    }
+
+    /// The instruction at an address, unless that is in the padding or beyond.
+    pub(crate) fn instruction(&self, pc: u32) -> Option<Instr> {
+        let (bank, offset) = split(pc);
+        self.banks.get(bank).filter(|code| offset + BURST < code.len()).map(|code| code[offset])
+    }
+
+    /// The lengths of the banks, without headers and padding.
+    fn bank_lengths(&self) -> impl Iterator<Item = usize> {
+        self.banks.iter().map(|code| code.len().saturating_sub(BANK_HEADER + BURST))
+    }
+
+    /// What an address would be if all code were in one bank. Snapshots have these.
+    pub(crate) fn position(&self, pc: u32) -> u32 {
+        let (bank, offset) = split(pc);
+        (self.bank_lengths().take(bank).sum::<usize>() + offset) as u32
+    }
+
+    /// The inverse of [`Module::position`].
+    pub(crate) fn address(&self, position: u32) -> Option<u32> {
+        let mut offset = position as usize;
+        for (bank, length) in self.bank_lengths().enumerate() {
+            if offset < BANK_HEADER + length {
+                return Some((bank << BANK_BITS | offset) as u32);
+            }
+            offset -= length;
+        }
+        None
+    }
+
+    /// Where an exception at this address is handled, unless it leaves the function.
+    pub(crate) fn landing_pad(&self, pc: u32) -> Option<LandingPad> {
+        let region = self.regions.partition_point(|region| region.start <= pc).checked_sub(1)?;
+        self.pads.get(self.regions[region].pad as usize).copied()
+    }
+
+    pub(crate) fn payload_slots(&self, tag: usize) -> usize {
+        self.types[usize::from(self.tags[tag])].slots.params.into()
+    }
+
+    pub(crate) fn global_slots(&self) -> usize {
+        self.globals.last().map_or(0, |global| global.slots().end)
     }
 
     pub(crate) fn signature(&self, function: u32) -> FuncType<'_> {
@@ -235,7 +335,7 @@ impl Module {
     }
 
     pub(crate) fn func_type(&self, index: u16) -> FuncType<'_> {
-        let entry = self.types[usize::from(index)];
+        let entry = self.types[usize::from(index)].values;
         let (params, rest) = self.val_types[entry.start as usize..].split_at(entry.params.into());
         FuncType { params, results: &rest[..entry.results.into()] }
     }
@@ -255,6 +355,7 @@ impl Module {
             ExternKind::Table => ExternType::Table(self.tables[index as usize]),
             ExternKind::Memory => ExternType::Memory(self.memory.expect("validation found it")),
             ExternKind::Global => ExternType::Global(self.globals[index as usize].ty),
+            ExternKind::Tag => ExternType::Tag(self.func_type(self.tags[index as usize])),
         }
     }
 }

@@ -34,11 +34,15 @@ pub enum Trap {
     Aborted,
     /// The state does not fit the code. This is a bug in the runtime.
     Internal,
+    /// No handler has caught an exception.
+    UncaughtException,
+    /// `throw_ref` of a null reference.
+    NullException,
 }
 
 impl Trap {
     /// In the order of their numbers in a snapshot. The texts are those of the specification's tests.
-    pub(crate) const ALL: [(Trap, &str); 14] = [
+    pub(crate) const ALL: [(Trap, &str); 16] = [
         (Trap::Unreachable, "unreachable executed"),
         (Trap::MemoryOutOfBounds, "out of bounds memory access"),
         (Trap::TableOutOfBounds, "out of bounds table access"),
@@ -53,6 +57,8 @@ impl Trap {
         (Trap::OutOfMemory, "the node is out of memory"),
         (Trap::Aborted, "aborted by the host"),
         (Trap::Internal, "internal error of the runtime"),
+        (Trap::UncaughtException, "uncaught exception"),
+        (Trap::NullException, "null exception reference"),
     ];
 }
 

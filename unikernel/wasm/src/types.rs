@@ -17,17 +17,28 @@ pub enum ValType {
     FuncRef,
     /// A reference to something of the embedder's.
     ExternRef,
+    /// A reference to an exception.
+    ExnRef,
+    /// A vector of 128 bits.
+    V128,
 }
 
 impl ValType {
     pub(crate) fn is_reference(self) -> bool {
-        matches!(self, ValType::FuncRef | ValType::ExternRef)
+        matches!(self, ValType::FuncRef | ValType::ExternRef | ValType::ExnRef)
+    }
+
+    /// How many slots a value takes.
+    pub(crate) fn slots(self) -> usize {
+        1 + usize::from(self == ValType::V128)
     }
 }
 
 impl fmt::Display for ValType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["i32", "i64", "f32", "f64", "funcref", "externref"][*self as usize])
+        f.write_str(
+            ["i32", "i64", "f32", "f64", "funcref", "externref", "exnref", "v128"][*self as usize],
+        )
     }
 }
 
@@ -46,6 +57,10 @@ pub enum Value {
     FuncRef(u32),
     /// Any number, or 0 for null.
     ExternRef(u32),
+    /// An exception, valid while the program refers to it, or 0 for null.
+    ExnRef(u32),
+    /// The low and the high half of a vector.
+    V128([u64; 2]),
 }
 
 impl Value {
@@ -58,16 +73,21 @@ impl Value {
             Value::F64(_) => ValType::F64,
             Value::FuncRef(_) => ValType::FuncRef,
             Value::ExternRef(_) => ValType::ExternRef,
+            Value::ExnRef(_) => ValType::ExnRef,
+            Value::V128(_) => ValType::V128,
         }
     }
 
-    /// Its bits, extended with zeros. This is how the stack and the globals hold it.
+    /// Its bits, extended with zeros; of a vector, the low half. This is how the stack and the globals hold it.
     pub fn to_bits(self) -> u64 {
         match self {
             Value::I32(value) => u64::from(value as u32),
             Value::I64(value) => value as u64,
-            Value::F64(bits) => bits,
-            Value::F32(bits) | Value::FuncRef(bits) | Value::ExternRef(bits) => u64::from(bits),
+            Value::F64(bits) | Value::V128([bits, _]) => bits,
+            Value::F32(bits)
+            | Value::FuncRef(bits)
+            | Value::ExternRef(bits)
+            | Value::ExnRef(bits) => u64::from(bits),
         }
     }
 
@@ -80,6 +100,23 @@ impl Value {
             ValType::F64 => Value::F64(bits),
             ValType::FuncRef => Value::FuncRef(bits as u32),
             ValType::ExternRef => Value::ExternRef(bits as u32),
+            ValType::ExnRef => Value::ExnRef(bits as u32),
+            ValType::V128 => Value::V128([bits, 0]),
+        }
+    }
+
+    /// The value at the start of `slots`.
+    pub(crate) fn read(ty: ValType, slots: &[u64]) -> Value {
+        match ty {
+            ValType::V128 => Value::V128([slots[0], slots[1]]),
+            _ => Value::from_bits(ty, slots[0]),
+        }
+    }
+
+    pub(crate) fn write(self, slots: &mut [u64]) {
+        match self {
+            Value::V128(halves) => slots[..2].copy_from_slice(&halves),
+            _ => slots[0] = self.to_bits(),
         }
     }
 }
@@ -131,6 +168,8 @@ pub enum ExternKind {
     Memory,
     /// A global.
     Global,
+    /// The tag of an exception.
+    Tag,
 }
 
 /// The type of an import or export.
@@ -144,4 +183,6 @@ pub enum ExternType<'a> {
     Memory(Bounds),
     /// A global.
     Global(GlobalType),
+    /// The tag of an exception, whose parameters are the payload.
+    Tag(FuncType<'a>),
 }

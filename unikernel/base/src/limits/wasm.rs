@@ -4,18 +4,25 @@
 pub const WASM_MODULE_MAX_BYTES: usize = 16 * 1_024 * 1_024;
 
 /// Default for the heap memory of a translated module, including what is needed only during translation.
-pub const WASM_TRANSLATED_DEFAULT_BYTES: usize = 32 * 1_024 * 1_024;
+pub const WASM_TRANSLATED_DEFAULT_BYTES: usize = 256 * 1_024 * 1_024;
 
 /// Maximum number of functions, including imports.
 pub const WASM_FUNCTIONS_MAX: usize = 250_000;
 
-/// Maximum number of types, imports, exports, globals, element segments and data segments, each.
+/// Maximum number of types, imports, exports, globals, tags and element segments, each.
 pub const WASM_ITEMS_MAX: usize = 16_384;
+
+/// Maximum number of data segments. Go's linker and Wizer emit up to 100,000 for one module.
+pub const WASM_DATA_SEGMENTS_MAX: usize = 250_000;
+
+/// Maximum number of instructions in a constant expression.
+pub const WASM_CONSTANT_INSTRUCTIONS_MAX: usize = 64;
 
 /// Maximum number of tables.
 pub const WASM_TABLES_MAX: usize = 100;
 
-/// Maximum number of parameters of a function or block, and of its results.
+/// Maximum number of parameters of a function or block, and of its results. Here and in the next two, a
+/// vector counts twice.
 pub const WASM_ARITY_MAX: usize = 200;
 
 /// Maximum number of locals of a function, including parameters.
@@ -46,4 +53,4 @@ pub const WASM_STACK_DEFAULT_BYTES: u32 = 512 * 1_024;
 pub const WASM_CALL_DEPTH_DEFAULT: u32 = 10_000;
 
 /// Default for the number of elements in all tables of an instance.
-pub const WASM_TABLE_ELEMENTS_DEFAULT: u32 = 65_536;
+pub const WASM_TABLE_ELEMENTS_DEFAULT: u32 = 1 << 20;

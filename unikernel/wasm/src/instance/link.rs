@@ -9,7 +9,7 @@ use super::{CallError, Instance};
 use crate::code::LEAVE_PC;
 use crate::heap::{self, OutOfMemory};
 use crate::interpreter::{Frame, Table};
-use crate::memory::Memory;
+use crate::memory::{Memory, PAGE_BYTES};
 use crate::module::{Constant, Import, Module};
 use crate::trap::Trap;
 use crate::types::{Bounds, ExternType, TableType, Value};
@@ -42,11 +42,21 @@ pub enum InstantiateError {
     #[error("incompatible import type (number {0})")]
     IncompatibleImport(usize),
     /// The initial size of the memory exceeds [`Limits::memory_bytes`](crate::Limits).
-    #[error("the module's initial memory exceeds the limit")]
-    MemoryTooLarge,
+    #[error("the module reserves {need} bytes of memory, and the limit is {limit}")]
+    MemoryTooLarge {
+        /// The initial size in bytes.
+        need: u64,
+        /// How many are allowed.
+        limit: u64,
+    },
     /// The initial sizes of the tables exceed [`Limits::table_elements`](crate::Limits).
-    #[error("the module's initial tables exceed the limit")]
-    TablesTooLarge,
+    #[error("the module's tables have {need} elements, and the limit is {limit}")]
+    TablesTooLarge {
+        /// The initial size in elements.
+        need: u64,
+        /// How many are allowed.
+        limit: u64,
+    },
     /// The allocator has no room.
     #[error("not enough free memory for the instance")]
     OutOfMemory,
@@ -64,7 +74,10 @@ pub(crate) struct Member {
     pub(super) functions: Vec<Option<u32>>,
     pub(super) memory: usize,
     pub(super) tables: Vec<u32>,
+    /// For each slot of the globals.
     pub(super) globals: Vec<u32>,
+    /// Tags are only compared, so these numbers are no positions.
+    pub(super) tags: Vec<u32>,
     /// For each segment.
     pub(crate) dropped: Vec<bool>,
 }
@@ -95,7 +108,8 @@ impl Instance {
             functions: heap::with_capacity(module.imported_functions)?,
             memory: self.memories.len(),
             tables: heap::with_capacity(module.tables.len())?,
-            globals: heap::with_capacity(module.globals.len())?,
+            globals: heap::with_capacity(module.global_slots())?,
+            tags: heap::with_capacity(module.tags.len())?,
             dropped: Vec::new(),
             module: module.clone(),
         };
@@ -134,7 +148,13 @@ impl Instance {
                 wanted == found
             }
             (ExternType::Global(wanted), ExternType::Global(found)) => {
-                member.globals.push(owner.globals[position]);
+                member
+                    .globals
+                    .extend_from_slice(&owner.globals[owner.module.globals[position].slots()]);
+                wanted == found
+            }
+            (ExternType::Tag(wanted), ExternType::Tag(found)) => {
+                member.tags.push(owner.tags[position]);
                 wanted == found
             }
             (ExternType::Table(TableType { element, bounds }), ExternType::Table(_)) => {
@@ -152,15 +172,19 @@ impl Instance {
         if matches { Ok(()) } else { Err(InstantiateError::IncompatibleImport(index)) }
     }
 
-    /// Adds the memory, tables and globals that a module does not import, and makes room for the member.
+    /// Adds what a module does not import, and makes room for the member.
     fn define(&mut self, member: &mut Member) -> Result<(), InstantiateError> {
         let module = member.module.clone();
+        let need = module.memory.map_or(0, |pages| u64::from(pages.min) * PAGE_BYTES);
+        let too_large = InstantiateError::MemoryTooLarge { need, limit: self.limits.memory_bytes };
         let memory = (member.memory == self.memories.len())
-            .then(|| Memory::new(&module, &self.limits).ok_or(InstantiateError::MemoryTooLarge))
+            .then(|| Memory::new(&module, &self.limits).ok_or(too_large))
             .transpose()?;
         let types = &module.tables[member.tables.len()..];
-        if types.iter().map(|ty| ty.bounds.min as usize).sum::<usize>() > self.spare_elements() {
-            return Err(InstantiateError::TablesTooLarge);
+        let need = types.iter().map(|ty| u64::from(ty.bounds.min)).sum();
+        let limit = self.spare_elements() as u64;
+        if need > limit {
+            return Err(InstantiateError::TablesTooLarge { need, limit });
         }
         let mut tables = heap::with_capacity(types.len())?;
         for ty in types {
@@ -171,16 +195,20 @@ impl Instance {
         heap::reserve(&mut self.members, 1)?;
         heap::reserve(&mut self.memories, 1)?;
         heap::reserve(&mut self.tables, tables.len())?;
-        heap::reserve(&mut self.globals, module.globals.len())?;
+        heap::reserve(&mut self.globals, module.global_slots())?;
         self.memories.extend(memory);
         for table in tables {
             member.tables.push(self.tables.len() as u32);
             self.tables.push(table);
         }
-        for initial in module.globals.iter().filter_map(|global| global.initial) {
-            member.globals.push(self.globals.len() as u32);
-            self.globals.push(self.evaluate(member, initial));
+        for global in &module.globals {
+            for initial in global.initial.iter().flatten().take(global.ty.value.slots()) {
+                member.globals.push(self.globals.len() as u32);
+                self.globals.push(self.evaluate(member, *initial));
+            }
         }
+        let first_tag: u32 = self.members.iter().map(|it| it.tags.len() as u32).sum();
+        member.tags.extend((first_tag..).take(module.tags.len() - member.tags.len()));
         Ok(())
     }
 
@@ -206,8 +234,11 @@ impl Instance {
     /// [`Instance::global`] for any of its modules.
     pub fn linked_global(&self, module: LinkedModule, index: u32) -> Option<Value> {
         let member = self.members.get(module.0)?;
-        let bits = self.globals[*member.globals.get(index as usize)? as usize];
-        Some(Value::from_bits(member.module.globals[index as usize].ty.value, bits))
+        let global = member.module.globals.get(index as usize)?;
+        Some(Value::read(
+            global.ty.value,
+            &self.globals[member.globals[global.slot as usize] as usize..],
+        ))
     }
 
     pub(super) fn evaluate(&self, member: &Member, constant: Constant) -> u64 {
@@ -215,6 +246,11 @@ impl Instance {
             Constant::Bits(bits) => bits,
             Constant::Function(function) => member.reference(function).into(),
             Constant::Global(global) => self.globals[member.globals[global as usize] as usize],
+            // The length of an expression bounds this recursion.
+            Constant::Operation { opcode, operands } => {
+                let operands = member.module.operands[operands as usize];
+                Constant::compute(opcode, operands.map(|it| self.evaluate(member, it)))
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 mod link;
 mod run;
 mod slow;
+mod unwind;
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -12,6 +13,7 @@ pub(crate) use link::Member;
 pub use link::{Extern, InstantiateError, LinkedModule};
 
 use crate::code::{CLEARED_BY_CALL, LEAVE_PC, SCRATCH_SLOTS};
+use crate::exceptions::Exceptions;
 use crate::interpreter::{Frame, Registers, Table};
 use crate::limits::Limits;
 use crate::memory::Memory;
@@ -79,6 +81,7 @@ pub struct Instance {
     pub(crate) memories: Vec<Memory>,
     pub(crate) tables: Vec<Table>,
     pub(crate) globals: Vec<u64>,
+    pub(crate) exceptions: Exceptions,
     /// The member whose code is running.
     current: usize,
     /// The members to which calls across modules return.
@@ -104,6 +107,7 @@ impl Instance {
             memories: Vec::new(),
             tables: Vec::new(),
             globals: Vec::new(),
+            exceptions: Exceptions::default(),
             current: 0,
             callers: Vec::new(),
         };
@@ -111,12 +115,12 @@ impl Instance {
         Ok(instance)
     }
 
-    /// The heap memory of its globals, its tables, and the table of its chunks.
+    /// The heap memory of its globals, tables and exceptions, and of the table of its chunks.
     pub fn table_bytes(&self) -> u64 {
         let elements = self.tables.iter().map(|table| table.elements.capacity());
         let chunks = self.memories.iter().map(Memory::table_bytes).sum::<usize>();
-        (size_of_val(&self.globals[..]) + elements.sum::<usize>() * size_of::<u32>() + chunks)
-            as u64
+        let values = size_of_val(&self.globals[..]) + self.exceptions.bytes();
+        (values + elements.sum::<usize>() * size_of::<u32>() + chunks) as u64
     }
 
     /// The module from which it was made.
@@ -229,13 +233,19 @@ impl Instance {
 
     /// The values at the start of the current frame.
     fn values(&self, types: &[ValType]) -> impl ExactSizeIterator<Item = Value> {
-        let slots = self.stack.iter().skip(self.registers.base as usize);
-        types.iter().zip(slots).map(|(ty, bits)| Value::from_bits(*ty, *bits))
+        let mut end = self.registers.base as usize;
+        types.iter().map(move |ty| {
+            end += ty.slots();
+            Value::read(*ty, &self.stack[end - ty.slots()..])
+        })
     }
 
     fn set_values(&mut self, values: &[Value]) {
-        let slots = &mut self.stack[self.registers.base as usize..];
-        slots.iter_mut().zip(values).for_each(|(slot, value)| *slot = value.to_bits());
+        let mut slot = self.registers.base as usize;
+        for value in values {
+            value.write(&mut self.stack[slot..]);
+            slot += value.ty().slots();
+        }
     }
 
     fn check_values(&self, values: &[Value], types: &[ValType]) -> Result<(), CallError> {

@@ -39,7 +39,9 @@ impl Instance {
         let mut machine = Machine {
             registers: self.registers,
             memory: core::mem::take(memory),
-            code: &member.module.code,
+            banks: &member.module.banks,
+            code: &[],
+            origin: 0,
             constants: &member.module.constants,
             functions: &member.module.functions,
             first_function: member.first_function,

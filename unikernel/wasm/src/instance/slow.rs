@@ -25,7 +25,7 @@ impl Instance {
     /// Executes the current instruction, or its next step, and returns what that cost.
     pub(super) fn execute_slowly(&mut self) -> Result<usize, Trap> {
         let module = Rc::clone(&self.member().module);
-        let instr = module.code[self.registers.pc as usize];
+        let instr = module.instruction(self.registers.pc).ok_or(Trap::Internal)?;
         match instr.op().ok_or(Trap::Internal)? {
             op::LEAVE => self.leave(),
             op::HOST_CALL => match self.member().functions[instr.imm() as usize] {
@@ -35,6 +35,9 @@ impl Instance {
             op @ (op::CALL_INDIRECT | op::TAIL_CALL_INDIRECT) => {
                 self.call_indirectly(&module, instr, op == op::TAIL_CALL_INDIRECT)?;
             }
+            op::NEW_EXCEPTION => return Ok(fuel::SLOW + self.new_exception(instr)?),
+            op::THROW => return Ok(fuel::SLOW + self.throw(instr)?),
+            op::CATCH => return Ok(fuel::SLOW + self.catch(instr)),
             op => {
                 let step = self.step(&module, op, instr)?;
                 self.registers.pc += u32::from(step.is_last);
@@ -45,20 +48,20 @@ impl Instance {
     }
 
     fn step(&mut self, module: &Module, op: u8, instr: Instr) -> Result<Step, Trap> {
-        let first = self.registers.base as usize + usize::from(instr.x());
+        let first = self.first_operand(instr);
         // The stack extends beyond every frame.
         let [a, b, c] = [0, 1, 2].map(|index| self.stack[first + index] as u32);
         let (source, table) = (usize::from(instr.y()), usize::from(instr.z()));
         let result = match op {
             op::INITIALIZE => return self.initialize(module, first),
-            op::MEMORY_INIT => return self.init_memory(module, source, [a, b, c]),
+            op::MEMORY_INIT => return self.init_memory(module, instr.imm() as usize, [a, b, c]),
             op::TABLE_INIT => return self.init_table(module, table, source, [a, b, c]),
             op::TABLE_COPY => return self.copy_table(table, source, [a, b, c]),
             op::TABLE_FILL => return self.fill_table(table, [a, b, c]),
             op::TABLE_SET => return self.fill_table(table, [a, b, 1]),
             op::TABLE_GROW => return self.grow_table(table, first, [a, b]),
             op::DROP_SEGMENT => {
-                self.members[self.current].dropped[source] = true;
+                self.members[self.current].dropped[instr.imm() as usize] = true;
                 return Ok(DONE);
             }
             op::MEMORY_GROW => self.memory_mut().grow(a).unwrap_or(u32::MAX),
@@ -99,7 +102,8 @@ impl Instance {
             return self.call_across(reference, self.registers.pc + 1, instr.y());
         }
         let arguments = base + usize::from(instr.y());
-        self.stack.copy_within(arguments..arguments + ty.params.len(), base);
+        let slots = usize::from(module.types[usize::from(instr.z())].slots.params);
+        self.stack.copy_within(arguments..arguments + slots, base);
         self.call_across(reference, RETURN_PC, 0)
     }
 

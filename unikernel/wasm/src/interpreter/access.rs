@@ -171,8 +171,7 @@ handler! {
         let code = m.charge(code, 4 + fuel::bytes(step) + allocated * fuel::CHUNK);
         if done + step < length {
             m.registers.progress = (done + step) as u32;
-            let pc = m.pc(code);
-            return jump(m, code, s, acc, pc);
+            return jump(m, code, s, acc, m.offset(code));
         }
         m.registers.progress = 0;
         N::run(m, &code[1..], s, acc)

@@ -1,7 +1,7 @@
 //! Unconditional branches, calls and returns.
 
 use super::table::{Handlers, register};
-use super::{Exit, Frame, Machine, Slots, exit, first, get, handler, jump, trap};
+use super::{Exit, Frame, Machine, Slots, exit, first, get, handler, jump, jump_far, trap};
 use crate::code::form::{ACC, SLOTS};
 use crate::code::{CLEARED_BY_CALL, Instr, SCRATCH_SLOTS, WINDOW, op};
 use crate::fuel;
@@ -27,7 +27,7 @@ handler! {
     /// The `target` of an entry of one instruction says where to continue. Longer entries are executed.
     BrTable[F] = (op::BR_TABLE, F), |m, code, s, acc, i| {
         let index = (first::<F>(i, s, acc) as u32).min(i.imm()) as usize;
-        let entries = m.pc(code) + 1;
+        let entries = m.offset(code) + 1;
         match m.code.get(entries + index) {
             Some(entry) if i.d() == 1 => jump(m, code, s, acc, entry.target() as usize),
             _ => jump(m, code, s, acc, entries + index * usize::from(i.d())),
@@ -54,7 +54,7 @@ fn leave<'a>(m: &mut Machine<'a>, code: &'a [Instr], s: &'a Slots, acc: u64) -> 
         && let Some(slots) = m.slots(base as usize)
     {
         (m.registers.depth, m.registers.base) = (depth, base);
-        return jump(m, code, slots, acc, pc as usize);
+        return jump_far(m, code, slots, acc, pc);
     }
     trap(m, code, s, Trap::Internal)
 }
@@ -98,7 +98,7 @@ fn call<'a>(
     callee: &Function,
     arguments: u16,
 ) -> Exit {
-    let caller = Frame { pc: m.pc(code) as u32 + 1, base: m.registers.base };
+    let caller = Frame { pc: m.pc(code) + 1, base: m.registers.base };
     let base = caller.base as usize + usize::from(arguments);
     let (slots, depth) = (room(m, base, callee), m.registers.depth);
     let (Some(slots), Some(frame)) = (slots, m.frames.get_mut(depth as usize)) else {
@@ -146,7 +146,7 @@ fn enter<'a>(m: &mut Machine<'a>, code: &'a [Instr], s: &'a Slots, callee: &Func
     if let Some(locals) = s.get(zero..zero + CLEARED_BY_CALL) {
         locals.iter().for_each(|slot| slot.set(0));
     }
-    jump(m, code, s, 0, callee.entry as usize)
+    jump_far(m, code, s, 0, callee.entry)
 }
 
 pub(super) const fn register_all(handlers: &mut Handlers) {

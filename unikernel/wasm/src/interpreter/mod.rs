@@ -7,17 +7,20 @@
 
 mod access;
 mod calls;
+mod lanes;
 mod moves;
 mod numeric;
 mod pairs;
 mod table;
+mod vectors;
 
 use alloc::vec::Vec;
 use core::cell::Cell;
 
 pub(crate) use pairs::pair;
+pub(crate) use vectors::{Shape, shape};
 
-use crate::code::{BURST, Instr, WINDOW, form};
+use crate::code::{BURST, Instr, WINDOW, form, split};
 use crate::memory::Memory;
 use crate::module::Function;
 use crate::trap::Trap;
@@ -65,7 +68,10 @@ pub(crate) struct Machine<'a> {
     pub(crate) registers: Registers,
     /// Moved here, because a reference would cost each access another load.
     pub(crate) memory: Memory,
+    pub(crate) banks: &'a [Vec<Instr>],
+    /// The current bank, and its address.
     pub(crate) code: &'a [Instr],
+    pub(crate) origin: u32,
     pub(crate) constants: &'a [u64],
     pub(crate) functions: &'a [Function],
     /// The reference to the module's first function.
@@ -147,7 +153,7 @@ impl<'a> Machine<'a> {
         while used < fuel {
             let burst = (fuel - used).min(BURST as u64) as usize;
             let Registers { pc, base, acc, .. } = self.registers;
-            let code = self.code.get(pc as usize..=pc as usize + burst);
+            let code = self.switch_bank(pc, burst + 1);
             let (Some(code), Some(slots)) = (code, self.slots(base as usize)) else {
                 return (Exit::Trap(Trap::Internal), used);
             };
@@ -166,8 +172,21 @@ impl<'a> Machine<'a> {
         self.stack.get(base..base + WINDOW)?.first_chunk()
     }
 
+    /// Makes the bank of `pc` the current one, and returns `length` instructions from there on.
     #[inline(always)]
-    fn pc(&self, code: &[Instr]) -> usize {
+    fn switch_bank(&mut self, pc: u32, length: usize) -> Option<&'a [Instr]> {
+        let (bank, offset) = split(pc);
+        (self.code, self.origin) = (self.banks.get(bank)?, pc - offset as u32);
+        self.code.get(offset..offset + length)
+    }
+
+    #[inline(always)]
+    fn pc(&self, code: &[Instr]) -> u32 {
+        self.origin + self.offset(code) as u32
+    }
+
+    #[inline(always)]
+    fn offset(&self, code: &[Instr]) -> usize {
         (code.as_ptr().addr() - self.code.as_ptr().addr()) / size_of::<Instr>()
     }
 
@@ -198,10 +217,24 @@ fn produce<'a, N: Next>(m: &mut Machine<'a>, code: &'a [Instr], s: &'a Slots, va
     N::run(m, &code[1..], s, value)
 }
 
-/// Continues at `target`, with the fuel that is left after `code[0]`.
+/// Continues at the offset `target`, with the fuel that is left after `code[0]`.
 #[inline(always)]
 fn jump<'a>(m: &mut Machine<'a>, code: &[Instr], s: &'a Slots, acc: u64, target: usize) -> Exit {
     match m.code.get(target..target + (code.len() - 1)) {
+        Some(code) => Dispatch::run(m, code, s, acc),
+        None => Exit::Trap(Trap::Internal),
+    }
+}
+
+/// As [`jump`], to an address in any bank. The bounds check tells whether that is another one.
+#[inline(always)]
+fn jump_far<'a>(m: &mut Machine<'a>, code: &[Instr], s: &'a Slots, acc: u64, pc: u32) -> Exit {
+    let (offset, length) = ((pc ^ m.origin) as usize, code.len() - 1);
+    if let Some(code) = m.code.get(offset..offset + length) {
+        return Dispatch::run(m, code, s, acc);
+    }
+    core::hint::cold_path();
+    match m.switch_bank(pc, length) {
         Some(code) => Dispatch::run(m, code, s, acc),
         None => Exit::Trap(Trap::Internal),
     }
@@ -212,7 +245,7 @@ fn jump<'a>(m: &mut Machine<'a>, code: &[Instr], s: &'a Slots, acc: u64, target:
 #[inline(never)]
 fn exit(m: &mut Machine<'_>, code: &[Instr], s: &Slots, acc: u64, why: Exit) -> Exit {
     core::hint::black_box(s);
-    m.registers.pc = m.pc(code) as u32;
+    m.registers.pc = m.pc(code);
     m.registers.acc = acc;
     m.fuel_left += code.len() as isize - 1;
     // If the optimiser knew the result, it would not end the callers with a jump.

@@ -330,7 +330,7 @@ fn divisor<T: Default + PartialEq>(value: T) -> Result<T, Trap> {
 
 /// Unlike [`f64::min`], it propagates NaNs and orders -0 before 0.
 #[inline]
-fn minimum(a: f64, b: f64) -> f64 {
+pub(super) fn minimum(a: f64, b: f64) -> f64 {
     match a.partial_cmp(&b) {
         Some(core::cmp::Ordering::Less) => a,
         Some(core::cmp::Ordering::Greater) => b,

@@ -15,7 +15,7 @@ use super::numeric::{
 use super::table::{HANDLER_COUNT, Handlers, Run};
 use super::{Dispatch, Exit, Handler, Machine, Next, Slots};
 use crate::code::form::{ACC, ACC_IMM, ACC_VALUE, IMM, SLOTS};
-use crate::code::{Instr, op};
+use crate::code::{Instr, op, vector};
 
 /// The handler number of the first pair.
 const FIRST_PAIR: usize = HANDLER_COUNT / 2;
@@ -110,7 +110,8 @@ pub(crate) fn pair(first: u16, second: u16) -> Option<u16> {
 }
 
 pub(super) const fn register_all(handlers: &mut Handlers) {
-    let (mut rows, mut free) = (ROWS, handlers.split_at_mut(FIRST_PAIR).1);
+    let (scalar, _) = handlers.split_at_mut(vector::FIRST_HANDLER as usize);
+    let (mut rows, mut free) = (ROWS, scalar.split_at_mut(FIRST_PAIR).1);
     while let [row, other_rows @ ..] = rows {
         let (taken, rest) = free.split_at_mut(row.len());
         taken.copy_from_slice(row);

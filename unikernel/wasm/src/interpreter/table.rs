@@ -1,9 +1,11 @@
 //! The table from an instruction's handler number to its function.
 
-use super::{Dispatch, Exit, Handler, Machine, Slots, access, calls, moves, numeric, pairs};
+use super::{
+    Dispatch, Exit, Handler, Machine, Slots, access, calls, moves, numeric, pairs, vectors,
+};
 use crate::code::Instr;
 
-/// A power of two, so that a mask replaces the bounds check. The second half is for pairs.
+/// A power of two, so that a mask replaces the bounds check. The second half is for pairs and vectors.
 pub(super) const HANDLER_COUNT: usize = 2_048;
 
 pub(super) type Run = for<'a> fn(&mut Machine<'a>, &'a [Instr], &'a Slots, u64) -> Exit;
@@ -19,6 +21,7 @@ static HANDLERS: Handlers = {
     numeric::register_comparisons(&mut handlers);
     numeric::register_unary(&mut handlers);
     pairs::register_all(&mut handlers);
+    vectors::register_all(&mut handlers);
     handlers
 };
 

@@ -41,7 +41,7 @@ pub(super) fn check(instance: &Instance) -> Result<usize, SnapshotError> {
 
 fn check_status(instance: &Instance, module: &Module) -> Result<(), SnapshotError> {
     let Registers { pc, progress, .. } = instance.registers;
-    let instr = module.code.get(pc as usize).ok_or(Inconsistent("program counter"))?;
+    let instr = module.instruction(pc).ok_or(Inconsistent("program counter"))?;
     let fits = match instance.status {
         Stop::Returned => pc == LEAVE_PC,
         Stop::HostCall { import } => instr.op() == Some(op::HOST_CALL) && instr.imm() == import,
@@ -62,7 +62,7 @@ fn results_of(module: &Module, function: u32) -> &[ValType] {
 
 /// The slot of the arguments and the types of the results of the call that returns to `pc`, if there is one.
 fn call_before(module: &Module, pc: u32) -> Option<(u16, &[ValType])> {
-    let instr = module.code[pc as usize - 1];
+    let instr = module.instruction(pc - 1)?;
     match instr.op()? {
         op::CALL => Some((instr.x(), results_of(module, instr.imm()))),
         op::CALL_INDIRECT => Some((instr.y(), module.func_type(instr.z()).results)),

@@ -3,7 +3,7 @@
 //! ```text
 //! record   magic, versions of the format and the code, the module's digest, the code's fingerprint,
 //!          status, fuel used, entry function, registers, frames, stack, globals, tables, dropped segments,
-//!          pages, the checksum of the chunks, and the digest of everything before it
+//!          exceptions if the module has tags, pages, the checksum of the chunks, and the digest of it all
 //! ```
 //!
 //! Equal states have equal records, however they were sliced and wherever they ran.
@@ -19,6 +19,7 @@ use crypto::{DIGEST_BYTES, Digest};
 pub use restore::Restorer;
 
 use crate::code;
+use crate::exceptions::{Exception, Exceptions};
 use crate::heap::{self, OutOfMemory};
 use crate::instance::{Instance, Stop};
 use crate::interpreter::Registers;
@@ -100,8 +101,9 @@ impl Instance {
             &self.stack[..self.stack.iter().rposition(|slot| *slot != 0).map_or(0, |i| i + 1)];
         let elements: usize = self.tables.iter().map(|table| 1 + table.elements.len()).sum();
         let words = frames.len() + stack.len() + self.globals.len();
-        let mut record =
-            heap::with_capacity(FIXED_BYTES + 8 * words + 4 * elements + member.dropped.len())?;
+        let others =
+            member.dropped.len() + self.exceptions.entries().len() + self.exceptions.bytes();
+        let mut record = heap::with_capacity(FIXED_BYTES + 8 * words + 4 * elements + others)?;
         let w = &mut Writer::new(&mut record);
         w.bytes(MAGIC).u32(FORMAT_VERSION).u32(code::VERSION);
         w.bytes(&member.module.digest.0).u64(member.module.fingerprint);
@@ -112,9 +114,15 @@ impl Instance {
             Stop::Trap(trap) => w.u8(3).u32(trap as u32),
         };
         let Registers { pc, base, depth, progress, acc } = self.registers;
-        w.u64(self.fuel_used).u32(self.entry).u32(pc).u32(base).u32(progress).u64(acc).u32(depth);
+        w.u64(self.fuel_used)
+            .u32(self.entry)
+            .u32(member.module.position(pc))
+            .u32(base)
+            .u32(progress)
+            .u64(acc)
+            .u32(depth);
         for frame in frames {
-            w.u32(frame.pc).u32(frame.base);
+            w.u32(member.module.position(frame.pc)).u32(frame.base);
         }
         w.u32(stack.len() as u32);
         for word in stack.iter().chain(&self.globals) {
@@ -126,11 +134,24 @@ impl Instance {
         for dropped in &member.dropped {
             w.bool(*dropped);
         }
+        if !member.module.tags.is_empty() {
+            write_exceptions(&self.exceptions, w);
+        }
         self.memories[0].hash_chunks(usize::MAX);
         w.u32(self.memories[0].pages()).u64(self.memories[0].checksum());
         let digest: [u8; DIGEST_BYTES] = Digest::of(&record).0;
         record.extend_from_slice(&digest);
         Ok(record)
+    }
+}
+
+fn write_exceptions(exceptions: &Exceptions, w: &mut Writer<'_>) {
+    w.u32(exceptions.threshold as u32).u32(exceptions.entries().len() as u32);
+    for entry in exceptions.entries() {
+        w.bool(entry.is_some());
+        if let Some(Exception { tag, payload }) = entry {
+            payload.iter().fold(w.u32(*tag), |w, slot| w.u64(*slot));
+        }
     }
 }
 

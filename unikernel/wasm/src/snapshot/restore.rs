@@ -8,6 +8,7 @@ use crypto::Digest;
 use super::SnapshotError::{self, Damaged, Inconsistent, TooLarge};
 use super::{FORMAT_VERSION, MAGIC, calls};
 use crate::code;
+use crate::exceptions::{Exception, Exceptions};
 use crate::heap;
 use crate::instance::{Instance, InstantiateError, Stop};
 use crate::interpreter::{Frame, Registers};
@@ -73,6 +74,9 @@ impl Restorer {
         read_globals(&mut instance, r)?;
         read_tables(&mut instance, r)?;
         read_segments(&mut instance, r)?;
+        if !instance.module().tags.is_empty() {
+            instance.exceptions = read_exceptions(instance.module(), &instance.limits, r)?;
+        }
         let (pages, chunks) = (r.u32()?, r.u64()?);
         reader.finish()?;
         if Digest::of(contents) != Digest(*digest) {
@@ -104,6 +108,8 @@ fn length(r: &mut Reader<'_>, item_bytes: usize) -> Result<usize> {
 }
 
 fn read_calls(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
+    let module = instance.module().clone();
+    let address = |position| module.address(position).ok_or(Inconsistent("program counter"));
     instance.status = match (r.u8()?, r.u32()?) {
         (0, 0) => Stop::Returned,
         (1, 0) => Stop::OutOfFuel,
@@ -112,13 +118,18 @@ fn read_calls(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
         _ => return Err(Damaged),
     };
     (instance.fuel_used, instance.entry) = (r.u64()?, r.u32()?);
-    instance.registers =
-        Registers { pc: r.u32()?, base: r.u32()?, progress: r.u32()?, acc: r.u64()?, depth: 0 };
+    instance.registers = Registers {
+        pc: address(r.u32()?)?,
+        base: r.u32()?,
+        progress: r.u32()?,
+        acc: r.u64()?,
+        depth: 0,
+    };
     let depth = length(r, 8)?;
     make_room(instance, 0, depth)?;
     instance.registers.depth = depth as u32;
     for frame in &mut instance.frames[..depth] {
-        *frame = Frame { pc: r.u32()?, base: r.u32()? };
+        *frame = Frame { pc: address(r.u32()?)?, base: r.u32()? };
     }
     let slots = length(r, 8)?;
     make_room(instance, slots.saturating_sub(code::WINDOW), 0)?;
@@ -130,8 +141,9 @@ fn read_calls(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
 }
 
 fn read_globals(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
-    for index in 0..instance.globals.len() {
-        let (ty, bits) = (instance.module().globals[index].ty, r.u64()?);
+    let module = instance.module().clone();
+    for (index, ty) in module.globals.iter().flat_map(|it| it.slots().map(|slot| (slot, it.ty))) {
+        let bits = r.u64()?;
         let value = Value::from_bits(ty.value, bits);
         let may_hold_it = ty.is_mutable || bits == instance.globals[index];
         if !may_hold_it || value.to_bits() != bits || !instance.is_valid(value) {
@@ -172,4 +184,32 @@ fn read_segments(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn read_exceptions(module: &Module, limits: &Limits, r: &mut Reader<'_>) -> Result<Exceptions> {
+    let within = |bytes| {
+        (bytes <= Exceptions::bytes_max(limits)).then_some(bytes).ok_or(TooLarge("the stack"))
+    };
+    let mut exceptions = Exceptions::default();
+    exceptions.threshold = within(r.u32()? as usize)?;
+    let count = length(r, 1)?;
+    within(count * Exception::MIN_BYTES)?;
+    for _ in 0..count {
+        exceptions.push(r.bool()?.then(|| read_exception(module, r)).transpose()?)?;
+        within(exceptions.bytes())?;
+    }
+    Ok(exceptions)
+}
+
+fn read_exception(module: &Module, r: &mut Reader<'_>) -> Result<Exception> {
+    let tag = r.u32()?;
+    if tag as usize >= module.tags.len() {
+        return Err(Inconsistent("exception"));
+    }
+    let slots = module.payload_slots(tag as usize);
+    let mut payload = heap::with_capacity(slots)?;
+    for _ in 0..slots {
+        payload.push(r.u64()?);
+    }
+    Ok(Exception { tag, payload })
 }

@@ -6,6 +6,7 @@
 
 mod body;
 mod budget;
+mod constants;
 mod emitter;
 mod names;
 mod reader;
@@ -27,6 +28,7 @@ use budget::Budget;
 use emitter::Emitter;
 use reader::Reader;
 use sections::Section;
+use segments::DataSegments;
 
 type Result<T> = core::result::Result<T, Problem>;
 
@@ -40,7 +42,7 @@ const ITEM_MAX_BYTES: usize = 2 * WASM_NAME_MAX_BYTES + 64;
 const FEED_WORK: usize = 8 * 1_024;
 
 fn at_most(count: usize, limit: usize, what: &'static str) -> Result<()> {
-    if count <= limit { Ok(()) } else { Err(Problem::TooLarge { what, limit }) }
+    if count <= limit { Ok(()) } else { Err(Problem::TooLarge { what, need: count, limit }) }
 }
 
 /// Turns a binary into a [`Module`] as it arrives. It does not keep the binary.
@@ -103,10 +105,13 @@ struct Parser {
     /// The indices of all distinct types, sorted by type.
     distinct_types: Vec<u16>,
     bodies: usize,
-    data_count: Option<usize>,
+    data: DataSegments,
+    /// The stack of a constant expression.
+    constants: Vec<constants::Typed>,
     start: Option<u32>,
     /// Whether data may go into the image: not once the order of segments could be observed.
     is_image_open: bool,
+    has_files: bool,
 }
 
 impl Translator {
@@ -125,11 +130,23 @@ impl Translator {
             entries_left: 0,
             distinct_types: Vec::new(),
             bodies: 0,
-            data_count: None,
+            data: DataSegments::default(),
+            constants: Vec::new(),
             start: None,
             is_image_open: true,
+            has_files: false,
         };
         Translator { parser, hasher: Hasher::new(), buffer: Vec::new(), failure: None }
+    }
+
+    /// A translator that validates a binary and finds its [size](Module::heap_bytes), in little memory.
+    ///
+    /// Its module cannot run: it lacks code, data and names, and also the files if they need more than half
+    /// of [`Limits::translated_bytes`]. That limit applies only to what is kept.
+    pub fn measuring(limits: &Limits) -> Translator {
+        let mut translator = Translator::new(limits);
+        translator.parser.budget.omitted_bytes = Some(0);
+        translator
     }
 
     /// Translates the first of `bytes`, and returns how many it took; pass the others again.
@@ -161,10 +178,13 @@ impl Translator {
         self.buffer.extend_from_slice(bytes);
         self.parser.budget.work = 0;
         while self.parser.budget.work < FEED_WORK {
-            let parsed = self.parser.offset - start;
+            let (parsed, operands) =
+                (self.parser.offset - start, self.parser.module.operands.len());
             match self.parser.step(&self.buffer[parsed..]) {
                 Ok(()) => {}
                 Err(Truncated) => {
+                    // The item will be read again, with its constant.
+                    self.parser.module.operands.truncate(operands);
                     self.buffer.drain(..parsed);
                     return Ok(bytes.len());
                 }
@@ -271,7 +291,7 @@ impl Parser {
             budget: &mut self.budget,
             emitter: &mut self.emitter,
             stacks: &mut self.stacks,
-            data_count: self.data_count,
+            data: &mut self.data,
         }
     }
 
@@ -292,12 +312,16 @@ impl Parser {
     fn custom_name(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
         match r.name()? {
             "name" => Ok(Expect::NameSubsection),
-            FILES_SECTION if self.module.files.is_some() => {
+            FILES_SECTION if self.has_files => {
                 Err(Malformed("the section with the files is repeated"))
             }
             FILES_SECTION => {
-                let files = self.module.files.insert(Vec::new());
-                self.budget.reserve(files, self.section_end - r.offset())?;
+                let size = self.section_end - r.offset();
+                self.has_files = true;
+                if size > self.budget.spare_bytes() / 2 && self.budget.omit(size) {
+                    return Ok(Expect::Skip { end: self.section_end });
+                }
+                self.budget.reserve(self.module.files.insert(Vec::new()), size)?;
                 Ok(Expect::Files)
             }
             _ => Ok(Expect::Skip { end: self.section_end }),
@@ -306,9 +330,8 @@ impl Parser {
 
     fn finish(&mut self) -> Result<()> {
         // The missing sections would have come last.
-        let data_segments = self.module.segments.len() - self.module.element_segments;
         if self.bodies != self.defined_functions()
-            || self.data_count.is_some_and(|count| count != data_segments)
+            || self.data.declared.is_some_and(|count| count != self.data.count)
         {
             return Err(Truncated);
         }
@@ -317,12 +340,15 @@ impl Parser {
         budget.release(&mut self.distinct_types);
         emitter.initializer(module, budget, self.start)?;
         emitter.finish(module, budget)?;
-        budget.shrink(&mut module.code);
+        budget.release(&mut self.constants);
+        budget.release(&mut self.data.omitted_chunks);
+        budget.shrink(&mut module.function_names);
+        budget.shrink_str(&mut module.strings);
         budget.shrink(&mut module.constants);
         budget.shrink(&mut module.functions);
         budget.shrink(&mut module.elements);
         budget.shrink(&mut module.data);
-        module.heap_bytes = budget.heap_bytes;
+        module.heap_bytes = budget.heap_bytes + budget.omitted_bytes.unwrap_or(0);
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use base::limits::WASM_FUNCTION_NAME_MAX_BYTES;
 use super::reader::Reader;
 use super::{Expect, Parser, Result};
 use crate::error::Problem::{Malformed, Truncated};
+use crate::module::Span;
 
 /// The subsection with the names of functions.
 const FUNCTIONS: u8 = 1;
@@ -45,8 +46,10 @@ impl Parser {
             return Err(Malformed("names are out of order"));
         }
         let name = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let name = self.budget.push_str(&mut self.module.strings, name)?;
-        self.budget.push(&mut self.module.function_names, (function, name))?;
+        if !self.budget.omit(name.len() + size_of::<(u32, Span)>()) {
+            let name = self.budget.push_str(&mut self.module.strings, name)?;
+            self.budget.push(&mut self.module.function_names, (function, name))?;
+        }
         self.entries_left -= 1;
         Ok(Expect::FunctionName { start: end })
     }

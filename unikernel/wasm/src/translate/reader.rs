@@ -50,6 +50,11 @@ impl<'a> Reader<'a> {
         Ok(self.bytes(1)?[0])
     }
 
+    /// The low and the high half.
+    pub(super) fn vector(&mut self) -> Result<[u64; 2]> {
+        Ok([self.array()?, self.array()?].map(u64::from_le_bytes))
+    }
+
     pub(super) fn peek(&self) -> Result<u8> {
         Reader { ..*self }.byte()
     }
@@ -161,10 +166,10 @@ pub(super) fn val_type(byte: u8) -> Result<ValType> {
         0x7c => ValType::F64,
         0x70 => ValType::FuncRef,
         0x6f => ValType::ExternRef,
-        0x7b => return Err(Unsupported(Proposal::Simd)),
+        0x7b => ValType::V128,
+        0x69 => ValType::ExnRef,
         0x63 | 0x64 => return Err(Unsupported(Proposal::FunctionReferences)),
-        0x69 | 0x74 => return Err(Unsupported(Proposal::ExceptionHandling)),
-        0x6a..=0x6e | 0x71..=0x73 => return Err(Unsupported(Proposal::Gc)),
+        0x6a..=0x6e | 0x71..=0x74 => return Err(Unsupported(Proposal::Gc)),
         _ => return Err(Malformed("unknown value type")),
     })
 }
@@ -172,11 +177,9 @@ pub(super) fn val_type(byte: u8) -> Result<ValType> {
 /// What is wrong with an opcode that the runtime does not have.
 pub(super) fn unknown_opcode(opcode: u8) -> Problem {
     Unsupported(match opcode {
-        0x06..=0x0a | 0x18 | 0x19 | 0x1f => Proposal::ExceptionHandling,
         0x14 | 0x15 | 0xd4..=0xd6 => Proposal::FunctionReferences,
         0xd3 | 0xfb => Proposal::Gc,
         0xe0..=0xe6 => Proposal::StackSwitching,
-        0xfd => Proposal::Simd,
         0xfe => Proposal::Threads,
         _ => return Malformed("unknown opcode"),
     })

@@ -1,14 +1,16 @@
 //! The headers of sections, and the entries that declare something.
 
-use base::limits::{WASM_ARITY_MAX, WASM_FUNCTIONS_MAX, WASM_ITEMS_MAX, WASM_TABLES_MAX};
+use base::limits::{
+    WASM_ARITY_MAX, WASM_DATA_SEGMENTS_MAX, WASM_FUNCTIONS_MAX, WASM_ITEMS_MAX, WASM_TABLES_MAX,
+};
 
 use super::reader::{Reader, val_type};
 use super::{Expect, Parser, Result, at_most};
 use crate::error::Problem::{Invalid, Malformed, Unsupported};
 use crate::error::Proposal;
 use crate::memory::PAGES_MAX;
-use crate::module::{ExportEntry, Function, Global, ImportEntry, TypeEntry};
-use crate::types::{ExternKind, FuncType};
+use crate::module::{Constant, ExportEntry, Function, Global, ImportEntry, Lists, TypeEntry};
+use crate::types::{ExternKind, FuncType, GlobalType, ValType};
 
 /// In the order in which they must appear.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -19,6 +21,7 @@ pub(super) enum Section {
     Function,
     Table,
     Memory,
+    Tag,
     Global,
     Export,
     Start,
@@ -44,7 +47,7 @@ impl Parser {
             10 => Section::Code,
             11 => Section::Data,
             12 => Section::DataCount,
-            13 => return Err(Unsupported(Proposal::ExceptionHandling)),
+            13 => Section::Tag,
             _ => return Err(Malformed("unknown section")),
         };
         self.section_end = r.sized()?;
@@ -73,18 +76,22 @@ impl Parser {
             Section::Export => at_most(count, WASM_ITEMS_MAX, "exports")?,
             Section::Element => at_most(count, WASM_ITEMS_MAX, "element segments")?,
             Section::Global => at_most(module.globals.len() + count, WASM_ITEMS_MAX, "globals")?,
+            Section::Tag => at_most(module.tags.len() + count, WASM_ITEMS_MAX, "tags")?,
             Section::Function => {
                 at_most(module.functions.len() + count, WASM_FUNCTIONS_MAX, "functions")?;
             }
             Section::Start => self.start(number)?,
             Section::DataCount => {
-                at_most(count, WASM_ITEMS_MAX, "data segments")?;
-                (self.data_count, self.entries_left) = (Some(count), 0);
+                at_most(count, WASM_DATA_SEGMENTS_MAX, "data segments")?;
+                (self.data.declared, self.entries_left) = (Some(count), 0);
             }
-            Section::Data if self.data_count.is_some_and(|declared| declared != count) => {
+            Section::Data if self.data.declared.is_some_and(|declared| declared != count) => {
                 return Err(Malformed("the data count differs from the number of segments"));
             }
-            Section::Data => at_most(count, WASM_ITEMS_MAX, "data segments")?,
+            Section::Data => {
+                at_most(count, WASM_DATA_SEGMENTS_MAX, "data segments")?;
+                self.data.count = count;
+            }
             Section::Code if count != self.defined_functions() => {
                 return Err(Malformed("the numbers of functions and bodies differ"));
             }
@@ -105,15 +112,17 @@ impl Parser {
             Section::Memory => drop(self.memory(r)?),
             Section::Global => {
                 let ty = r.global_type()?;
-                let initial = Some(self.constant(r, ty.value)?);
-                self.budget.push(&mut self.module.globals, Global { ty, initial })?;
+                let initial = self.constant_slots(r, ty.value)?;
+                self.global(ty, Some(initial))?;
             }
+            Section::Tag => drop(self.tag(r)?),
             Section::Export => self.export(r)?,
             Section::Element => return self.element_segment(r),
             Section::Data => return self.data_segment(r),
             Section::Code => {
                 let (end, function) = (r.sized()?, self.module.imported_functions + self.bodies);
                 self.bodies += 1;
+                self.emitter.make_room(&mut self.budget, self.section_end - r.offset())?;
                 self.body().begin(function)?;
                 return Ok(Expect::Body { end });
             }
@@ -130,22 +139,45 @@ impl Parser {
             _ => return Err(Malformed("unknown form of type")),
         }
         let (params, results) = (type_list(r, "parameters")?, type_list(r, "results")?);
+        let values = self.lists(params, results, |_| 1)?;
+        let has_vectors = self.module.val_types[values.start as usize..].contains(&ValType::V128);
+        let slots = if has_vectors { self.lists(params, results, ValType::slots)? } else { values };
         let Parser { module, budget, distinct_types, .. } = self;
-        let (start, index) = (module.val_types.len(), module.types.len() as u16);
-        for byte in params.iter().chain(results) {
-            budget.push(&mut module.val_types, val_type(*byte)?)?;
-        }
-        budget.work += params.len() + results.len();
-        let lists = module.val_types[start..].split_at(params.len());
-        let ty = FuncType { params: lists.0, results: lists.1 };
+        let index = module.types.len() as u16;
+        let lists = module.val_types[values.start as usize..].split_at(params.len());
+        let ty = FuncType { params: lists.0, results: &lists.1[..results.len()] };
         let found = distinct_types.binary_search_by(|other| module.func_type(*other).cmp(&ty));
         let canonical = match found {
             Ok(position) => distinct_types[position],
             Err(position) => budget.insert(distinct_types, position, index).map(|()| index)?,
         };
-        let (params, results) = (params.len() as u8, results.len() as u8);
-        budget
-            .push(&mut module.types, TypeEntry { start: start as u32, params, results, canonical })
+        budget.push(&mut module.types, TypeEntry { values, slots, canonical })
+    }
+
+    /// Stores encoded parameters and results, with the given number of copies of each.
+    fn lists(
+        &mut self,
+        params: &[u8],
+        results: &[u8],
+        copies: fn(ValType) -> usize,
+    ) -> Result<Lists> {
+        let start = self.module.val_types.len() as u32;
+        let mut store = |list: &[u8], what| {
+            let mut count = 0;
+            for byte in list {
+                let ty = val_type(*byte)?;
+                (0..copies(ty))
+                    .try_for_each(|_| self.budget.push(&mut self.module.val_types, ty))?;
+                count += copies(ty);
+            }
+            self.budget.work += count;
+            at_most(count, WASM_ARITY_MAX, what).map(|()| count as u8)
+        };
+        Ok(Lists {
+            start,
+            params: store(params, "parameters")?,
+            results: store(results, "results")?,
+        })
     }
 
     fn import(&mut self, r: &mut Reader<'_>) -> Result<()> {
@@ -159,11 +191,8 @@ impl Parser {
             }
             ExternKind::Table => self.table(r)?,
             ExternKind::Memory => self.memory(r)?,
-            ExternKind::Global => {
-                let global = Global { ty: r.global_type()?, initial: None };
-                self.budget.push(&mut self.module.globals, global)?;
-                self.module.globals.len() as u32 - 1
-            }
+            ExternKind::Global => self.global(r.global_type()?, None)?,
+            ExternKind::Tag => self.tag(r)?,
         };
         // Through these, others could see a memory that is initialised only in part.
         self.is_image_open &= !matches!(kind, ExternKind::Table | ExternKind::Memory);
@@ -174,9 +203,28 @@ impl Parser {
 
     fn function(&mut self, r: &mut Reader<'_>) -> Result<u32> {
         let ty = self.module.types[r.index(self.module.types.len(), "unknown type")?];
-        let function = Function { ty: ty.canonical, params: ty.params, ..Function::default() };
+        let function =
+            Function { ty: ty.canonical, params: ty.slots.params, ..Function::default() };
         self.budget.push(&mut self.module.functions, function)?;
         Ok(self.module.functions.len() as u32 - 1)
+    }
+
+    fn global(&mut self, ty: GlobalType, initial: Option<[Constant; 2]>) -> Result<u32> {
+        let global = Global { ty, slot: self.module.global_slots() as u32, initial };
+        self.budget.push(&mut self.module.globals, global)?;
+        Ok(self.module.globals.len() as u32 - 1)
+    }
+
+    fn tag(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        if r.byte()? != 0 {
+            return Err(Malformed("unknown kind of tag"));
+        }
+        let ty = self.module.types[r.index(self.module.types.len(), "unknown type")?];
+        if ty.values.results > 0 {
+            return Err(Invalid("a tag has results"));
+        }
+        self.budget.push(&mut self.module.tags, ty.canonical)?;
+        Ok(self.module.tags.len() as u32 - 1)
     }
 
     fn table(&mut self, r: &mut Reader<'_>) -> Result<u32> {
@@ -204,6 +252,7 @@ impl Parser {
             ExternKind::Table => r.index(module.tables.len(), "unknown table")?,
             ExternKind::Memory => r.index(module.memory.iter().len(), "unknown memory")?,
             ExternKind::Global => r.index(module.globals.len(), "unknown global")?,
+            ExternKind::Tag => r.index(module.tags.len(), "unknown tag")?,
         };
         let position =
             self.module.find_export(name).err().ok_or(Invalid("duplicate export name"))?;
@@ -246,7 +295,7 @@ fn extern_kind(r: &mut Reader<'_>) -> Result<ExternKind> {
         1 => Ok(ExternKind::Table),
         2 => Ok(ExternKind::Memory),
         3 => Ok(ExternKind::Global),
-        4 => Err(Unsupported(Proposal::ExceptionHandling)),
+        4 => Ok(ExternKind::Tag),
         _ => Err(Malformed("unknown kind of import or export")),
     }
 }

@@ -1,48 +1,34 @@
-//! Element segments, data segments and constant expressions.
+//! Element segments and data segments.
 
-use base::limits::WASM_MEMORY_DEFAULT_BYTES;
+use alloc::vec::Vec;
 
-use super::reader::{Reader, unknown_opcode};
+use super::reader::Reader;
 use super::{Expect, Parser, Result};
-use crate::error::Problem::{Invalid, Malformed, TypeMismatch, Unsupported};
-use crate::error::Proposal;
+use crate::error::Problem::{Invalid, Malformed, TypeMismatch};
 use crate::heap;
 use crate::memory::{CHUNK_BYTES, PAGE_BYTES};
 use crate::module::{Constant, Mode, Segment, Span};
 use crate::types::ValType;
 
 /// Data beyond this address is copied into each instance, so that the image's table of chunks stays small.
-const IMAGE_END: u64 = WASM_MEMORY_DEFAULT_BYTES;
+const IMAGE_END: u64 = 64 << 20;
+
+/// Up to this many data segments all get an entry, because records of snapshots have a flag for each.
+const ALL_LISTED_MAX: usize = 16_384;
+
+#[derive(Default)]
+pub(super) struct DataSegments {
+    /// By the data count section.
+    pub(super) declared: Option<usize>,
+    /// In the data section.
+    pub(super) count: usize,
+    /// The code names none from this one on.
+    pub(super) named: usize,
+    /// If the module is only measured, which chunks its image would have.
+    pub(super) omitted_chunks: Vec<bool>,
+}
 
 impl Parser {
-    pub(super) fn constant(&mut self, r: &mut Reader<'_>, expected: ValType) -> Result<Constant> {
-        let (found, constant) = match r.byte()? {
-            0x41 => (ValType::I32, Constant::Bits((r.signed(32)? as u32).into())),
-            0x42 => (ValType::I64, Constant::Bits(r.signed(64)? as u64)),
-            0x43 => (ValType::F32, Constant::Bits(u32::from_le_bytes(r.array()?).into())),
-            0x44 => (ValType::F64, Constant::Bits(u64::from_le_bytes(r.array()?))),
-            0xd0 => (r.heap_type()?, Constant::Bits(0)),
-            0xd2 => (ValType::FuncRef, Constant::Function(self.declared_function(r)?)),
-            0x23 => {
-                let index = r.index(self.module.globals.len(), "unknown global")?;
-                let global = self.module.globals[index];
-                if global.initial.is_some() || global.ty.is_mutable {
-                    return Err(Invalid("a constant reads a global that is no immutable import"));
-                }
-                (global.ty.value, Constant::Global(index as u32))
-            }
-            opcode @ (0xfb | 0xfd) => return Err(unknown_opcode(opcode)),
-            _ => return Err(Invalid("constant expression required")),
-        };
-        match r.byte()? {
-            0x0b if found == expected => Ok(constant),
-            0x0b => Err(TypeMismatch { expected: Some(expected), found: Some(found) }),
-            0x23 | 0x41 | 0x42 => Err(Unsupported(Proposal::ExtendedConst)),
-            0xfb => Err(Unsupported(Proposal::Gc)),
-            _ => Err(Invalid("constant expression required")),
-        }
-    }
-
     pub(super) fn element_segment(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
         let flags = r.u32()?;
         let mode = match flags {
@@ -103,8 +89,13 @@ impl Parser {
             },
         };
         let items = Span::new(self.module.data.len(), if address.is_some() { 0 } else { length });
-        self.budget.reserve(&mut self.module.data, items.length as usize)?;
-        self.budget.push(&mut self.module.segments, Segment { element: None, mode, items })?;
+        if !self.budget.omit(items.length as usize) {
+            self.budget.reserve(&mut self.module.data, items.length as usize)?;
+        }
+        let is_named = self.data.count - (self.entries_left as usize) < self.data.named;
+        if address.is_none() || is_named || self.data.count <= ALL_LISTED_MAX {
+            self.budget.push(&mut self.module.segments, Segment { element: None, mode, items })?;
+        }
         Ok(Expect::Data { end, address })
     }
 
@@ -134,24 +125,35 @@ impl Parser {
             return Ok(Expect::Entry);
         }
         let Some(address) = address else {
-            self.module.data.extend_from_slice(r.some_bytes(left)?);
+            let bytes = r.some_bytes(left)?;
+            if self.budget.omitted_bytes.is_none() {
+                self.module.data.extend_from_slice(bytes);
+            }
             return Ok(Expect::Data { end, address });
         };
-        let (index, offset) = (address / CHUNK_BYTES, address % CHUNK_BYTES);
-        let bytes = r.some_bytes(left.min(CHUNK_BYTES - offset))?;
-        let image = &mut self.module.image;
-        if index >= image.len() {
-            self.budget.reserve(image, index + 1 - image.len())?;
-            image.resize_with(index + 1, || None);
-        }
-        let chunk = match &mut image[index] {
+        let bytes = r.some_bytes(left.min(CHUNK_BYTES - address % CHUNK_BYTES))?;
+        self.write_image(address / CHUNK_BYTES, address % CHUNK_BYTES, bytes)?;
+        Ok(Expect::Data { end, address: Some(address + bytes.len()) })
+    }
+
+    fn write_image(&mut self, index: usize, offset: usize, bytes: &[u8]) -> Result<()> {
+        let chunk = match self.budget.entry(&mut self.module.image, index)? {
             Some(chunk) => chunk,
+            None if self.budget.omitted_bytes.is_some() => {
+                if !core::mem::replace(
+                    self.budget.entry(&mut self.data.omitted_chunks, index)?,
+                    true,
+                ) {
+                    self.budget.omit(CHUNK_BYTES);
+                }
+                return Ok(());
+            }
             empty => {
                 self.budget.take(CHUNK_BYTES)?;
                 empty.insert(heap::boxed([0; CHUNK_BYTES])?)
             }
         };
         chunk[0][offset..offset + bytes.len()].copy_from_slice(bytes);
-        Ok(Expect::Data { end, address: Some(address + bytes.len()) })
+        Ok(())
     }
 }

@@ -12,8 +12,10 @@ fn instantiate(text: &str, limits: Limits) -> Result<(), InstantiateError> {
 fn memory_size() {
     let limits = Limits { memory_bytes: 5 * PAGE_BYTES, ..Limits::default() };
     let initially = |pages| instantiate(&format!("(module (memory {pages}))"), limits);
-    let too_large = Err(InstantiateError::MemoryTooLarge);
-    assert_eq!([5, 6, 65_536].map(initially), [Ok(()), too_large, too_large]);
+    let too_large = |pages| {
+        Err(InstantiateError::MemoryTooLarge { need: pages * PAGE_BYTES, limit: 5 * PAGE_BYTES })
+    };
+    assert_eq!([5, 6, 65_536].map(initially), [Ok(()), too_large(6_u64), too_large(65_536)]);
     let text = r#"(module (memory 1)
         (func (export "grow") (param i32) (result i32) (memory.grow (local.get 0))))"#;
     let mut instance = instance(text, limits);
@@ -84,8 +86,10 @@ fn table_elements() {
     let initially = |size: u32| {
         instantiate(&format!("(module (table 400 externref) (table {size} funcref))"), limits)
     };
-    let too_large = Err(InstantiateError::TablesTooLarge);
-    assert_eq!([600, 601, u32::MAX].map(initially), [Ok(()), too_large, too_large]);
+    let too_large = |size: u32| {
+        Err(InstantiateError::TablesTooLarge { need: 400 + u64::from(size), limit: 1_000 })
+    };
+    assert_eq!([600, 601, u32::MAX].map(initially), [Ok(()), too_large(601), too_large(u32::MAX)]);
     let text = r#"(module (table 400 externref) (table 1 funcref)
         (func (export "grow") (param i32) (result i32) (table.grow 1 (ref.null func) (local.get 0))))"#;
     let mut instance = instance(text, limits);

@@ -1,7 +1,9 @@
 //! The runtime through its public interface. One program, so that the text format is linked only once.
 
 mod calls;
+mod exceptions;
 mod fuel;
+mod large;
 mod limits;
 mod modules;
 mod snapshots;

@@ -1,9 +1,10 @@
 //! Modules that are damaged, too large, unsupported, or built to make translation slow.
 
 use base::limits::{
-    WASM_ARITY_MAX, WASM_FUNCTION_NAME_MAX_BYTES, WASM_FUNCTIONS_MAX, WASM_ITEMS_MAX,
-    WASM_LOCALS_MAX, WASM_MODULE_MAX_BYTES, WASM_NAME_MAX_BYTES, WASM_NESTING_MAX,
-    WASM_OPERANDS_MAX, WASM_TABLES_MAX,
+    WASM_ARITY_MAX, WASM_CONSTANT_INSTRUCTIONS_MAX, WASM_DATA_SEGMENTS_MAX,
+    WASM_FUNCTION_NAME_MAX_BYTES, WASM_FUNCTIONS_MAX, WASM_ITEMS_MAX, WASM_LOCALS_MAX,
+    WASM_MODULE_MAX_BYTES, WASM_NAME_MAX_BYTES, WASM_NESTING_MAX, WASM_OPERANDS_MAX,
+    WASM_TABLES_MAX,
 };
 use crypto::Digest;
 use wasm::{Limits, Module, Problem, Translator};
@@ -46,9 +47,18 @@ fn function(parts: &[&[u8]]) -> Vec<u8> {
 
 #[track_caller]
 fn check_limit(what: &'static str, limit: usize, build: impl Fn(usize) -> Vec<u8>) {
-    let too_large = Some(Problem::TooLarge { what, limit });
-    let found = [limit, limit + 1, 4 * limit].map(|count| problem(&build(count)));
-    assert_eq!(found, [None, too_large, too_large]);
+    assert_eq!(problem(&build(limit)), None);
+    assert_eq!(
+        problem(&build(limit + 1)),
+        Some(Problem::TooLarge { what, need: limit + 1, limit })
+    );
+    assert_too_large(problem(&build(4 * limit)), what, limit);
+}
+
+#[track_caller]
+fn assert_too_large(found: Option<Problem>, what: &'static str, limit: usize) {
+    let Some(Problem::TooLarge { need, .. }) = found else { panic!("{found:?}") };
+    assert!(need > limit && found == Some(Problem::TooLarge { what, need, limit }), "{found:?}");
 }
 
 #[test]
@@ -58,7 +68,19 @@ fn limits_on_sections() {
     check_limit("imports", items, |n| binary(&[ONE_TYPE, (2, &list(n, b"\0\0\0\0"))]));
     check_limit("globals", items, |n| binary(&[(6, &list(n, b"\x7f\0\x41\0\x0b"))]));
     check_limit("element segments", items, |n| binary(&[(9, &list(n, b"\x01\0\0"))]));
-    check_limit("data segments", items, |n| binary(&[(11, &list(n, b"\x01\0"))]));
+    check_limit("tags", items, |n| binary(&[ONE_TYPE, (13, &list(n, b"\0\0"))]));
+    check_limit("data segments", WASM_DATA_SEGMENTS_MAX, |n| binary(&[(11, &list(n, b"\x01\0"))]));
+    let constant = |n: usize| {
+        binary(&[(6, &[b"\x01\x7f\0\x41\0", &b"\x41\0\x6a".repeat(n / 2)[..], b"\x0b"].concat())])
+    };
+    assert_eq!(problem(&constant(WASM_CONSTANT_INSTRUCTIONS_MAX - 1)), None);
+    for count in [WASM_CONSTANT_INSTRUCTIONS_MAX + 1, 100_000] {
+        assert_too_large(
+            problem(&constant(count)),
+            "instructions in a constant",
+            WASM_CONSTANT_INSTRUCTIONS_MAX,
+        );
+    }
     check_limit("tables", WASM_TABLES_MAX, |n| binary(&[(4, &list(n, b"\x70\0\0"))]));
     check_limit("exports", items, |n| {
         let export = |index| [sized(format!("{index:06}").as_bytes()), vec![2, 0]].concat();
@@ -103,14 +125,14 @@ fn limit_on_translated_memory() {
     };
     assert!(within(4_200_000).is_ok_and(|bytes| (4_096_000..=4_200_000).contains(&bytes)));
     for limit in [4_096_000, 1_000, 0] {
-        assert_eq!(within(limit), Err(Problem::TooLarge { what: "bytes once translated", limit }));
+        assert_too_large(within(limit).err(), "bytes once translated", limit);
     }
 }
 
 #[test]
 fn huge_counts_and_sizes_are_refused_before_anything_is_allocated() {
     let huge = number(u32::MAX as usize);
-    for id in 0..=12 {
+    for id in 0..=13 {
         assert!(problem(&binary(&[(id, &huge)])).is_some(), "section {id}");
         let announced = [b"\0asm\x01\0\0\0", &[id][..], &huge].concat();
         assert!(matches!(problem(&announced), Some(Problem::TooLarge { what: "bytes", .. })));
@@ -157,17 +179,13 @@ fn errors_name_the_problem_and_its_offset_and_stay() {
 #[test]
 fn unsupported_proposals_are_named() {
     let cases = [
-        ("simd", "(func (param v128))"),
-        ("simd", "(func (drop (i32x4.splat (i32.const 0))))"),
         ("threads", "(memory 1 1 shared)"),
         ("threads", "(func atomic.fence)"),
-        ("exception-handling", "(tag)"),
-        ("exception-handling", "(func (try_table))"),
+        ("relaxed-simd", "(func unreachable f32x4.relaxed_madd drop)"),
         ("gc", "(type (struct))"),
         ("function-references", "(type (func)) (func (param (ref 0)))"),
         ("memory64", "(memory i64 1)"),
         ("multi-memory", "(memory 1) (memory 1)"),
-        ("extended-const", "(global i32 (i32.add (i32.const 1) (i32.const 2)))"),
         ("custom-page-sizes", "(memory 1 (pagesize 1))"),
         ("wide-arithmetic", "(func unreachable i64.add128 unreachable)"),
     ];

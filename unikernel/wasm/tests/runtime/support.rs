@@ -64,8 +64,21 @@ pub fn begin(instance: &mut Instance, name: &str, arguments: &[i32]) {
 
 /// Calls an export that takes 32-bit integers, and returns its first result, or 0.
 pub fn call(instance: &mut Instance, name: &str, arguments: &[i32]) -> Result<i32, Trap> {
+    call_while_moving(instance, name, arguments, u64::MAX)
+}
+
+/// The same in slices of the given fuel, with a migration after each.
+pub fn call_while_moving(
+    instance: &mut Instance,
+    name: &str,
+    arguments: &[i32],
+    fuel: u64,
+) -> Result<i32, Trap> {
     begin(instance, name, arguments);
-    match instance.run(u64::MAX) {
+    while instance.run(fuel) == Stop::OutOfFuel {
+        *instance = migrate(instance, Limits::default());
+    }
+    match instance.status() {
         Stop::Returned => Ok(instance.results().next().map_or(0, |value| value.to_bits() as i32)),
         Stop::Trap(trap) => Err(trap),
         other => panic!("{other:?}"),

@@ -6,7 +6,7 @@ use super::operands::Location;
 use super::{Body, Phase, Reader, Result, at_most};
 use crate::code::{Instr, op};
 use crate::error::Problem::{Invalid, Malformed};
-use crate::module::Span;
+use crate::module::{Region, Span};
 use crate::types::ValType;
 
 /// Ends a list of branches. No branch has this address.
@@ -19,11 +19,15 @@ pub(super) enum Kind {
     Loop,
     If,
     Else,
+    /// The parts of a legacy `try`.
+    Try,
+    Catch,
+    CatchAll,
 }
 
-/// A list of types.
+/// The types of consecutive slots.
 #[derive(Clone, Copy, Debug)]
-enum Types {
+pub(super) enum Types {
     One(ValType),
     /// A part of the module's `val_types`.
     Many(Span),
@@ -32,9 +36,9 @@ enum Types {
 impl Types {
     const NONE: Types = Types::Many(Span { start: 0, length: 0 });
 
-    fn len(self) -> usize {
+    pub(super) fn len(self) -> usize {
         match self {
-            Types::One(_) => 1,
+            Types::One(ty) => ty.slots(),
             Types::Many(span) => span.length as usize,
         }
     }
@@ -42,21 +46,23 @@ impl Types {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Block {
-    kind: Kind,
+    pub(super) kind: Kind,
     params: Types,
     results: Types,
     /// Of the operand stack below the block.
     pub(super) height: usize,
     pub(super) is_unreachable: bool,
-    /// The start of a loop, or the branch of an `if` to its `else`.
-    start: u32,
+    /// The start of a loop, or the branch of an `if` to its `else`, or of a `catch` to the next.
+    pub(super) start: u32,
+    /// The landing pad for exceptions in it.
+    pub(super) pad: u32,
     /// The last branch to the end. Until that is known, the target of each is the one before it.
     branches: u32,
 }
 
 impl Block {
     /// What a branch to it carries.
-    fn label_types(&self) -> Types {
+    pub(super) fn label_types(&self) -> Types {
         if self.kind == Kind::Loop { self.params } else { self.results }
     }
 }
@@ -67,8 +73,8 @@ pub(super) struct BranchTable {
     index: Location,
     /// Without the default.
     targets_left: u32,
-    /// Known from the first target on.
-    arity: Option<usize>,
+    /// How many it carries: known from the first target on.
+    values: Option<usize>,
 }
 
 impl Body<'_> {
@@ -76,13 +82,13 @@ impl Body<'_> {
         self.stacks.blocks[self.stacks.blocks.len() - 1]
     }
 
-    fn innermost_mut(&mut self) -> &mut Block {
+    pub(super) fn innermost_mut(&mut self) -> &mut Block {
         self.stacks.blocks.last_mut().expect("a function is a block")
     }
 
     /// The parameters and results of the type with this index.
-    fn lists(&self, ty: usize) -> (Types, Types) {
-        let entry = self.module.types[ty];
+    pub(super) fn lists(&self, ty: usize) -> (Types, Types) {
+        let entry = self.module.types[ty].slots;
         let params = Span::new(entry.start as usize, entry.params.into());
         (Types::Many(params), Types::Many(Span::new(params.range().end, entry.results.into())))
     }
@@ -94,17 +100,22 @@ impl Body<'_> {
         }
     }
 
+    fn count_values(&self, types: Types) -> usize {
+        let halves = (0..types.len()).filter(|index| self.nth(types, *index) == ValType::V128);
+        types.len() - halves.count() / 2
+    }
+
     fn are_equal(&self, a: Types, b: Types) -> bool {
         a.len() == b.len() && (0..a.len()).all(|index| self.nth(a, index) == self.nth(b, index))
     }
 
-    fn check_top(&mut self, types: Types) -> Result<()> {
+    pub(super) fn check_top(&mut self, types: Types) -> Result<()> {
         let mut indices = (0..types.len()).rev().enumerate();
         indices.try_for_each(|(depth, index)| self.check(depth, Some(self.nth(types, index))))
     }
 
     /// Checks the operands at the top. Those of unknown type have the given one from now on.
-    fn check_and_type_top(&mut self, types: Types) -> Result<()> {
+    pub(super) fn check_and_type_top(&mut self, types: Types) -> Result<()> {
         self.check_top(types)?;
         let first = self.stacks.operands.len() - types.len();
         for index in 0..types.len() {
@@ -113,7 +124,7 @@ impl Body<'_> {
         Ok(())
     }
 
-    fn push_all(&mut self, types: Types) -> Result<()> {
+    pub(super) fn push_all(&mut self, types: Types) -> Result<()> {
         (0..types.len()).try_for_each(|index| self.push_settled(self.nth(types, index)))
     }
 
@@ -122,11 +133,18 @@ impl Body<'_> {
         self.innermost_mut().is_unreachable = true;
     }
 
-    fn open(&mut self, kind: Kind, (params, results): (Types, Types), start: u32) -> Result<()> {
+    pub(super) fn open(
+        &mut self,
+        kind: Kind,
+        (params, results): (Types, Types),
+        start: u32,
+    ) -> Result<()> {
         at_most(self.stacks.blocks.len(), WASM_NESTING_MAX, "nested blocks")?;
         let height = self.stacks.operands.len() - params.len();
         let branches = NO_BRANCH;
-        let block = Block { kind, params, results, height, is_unreachable: false, start, branches };
+        let pad = self.stacks.blocks.last().map_or(Region::NO_PAD, |outer| outer.pad);
+        let block =
+            Block { kind, params, results, height, is_unreachable: false, start, pad, branches };
         self.budget.push(&mut self.stacks.blocks, block)
     }
 
@@ -136,7 +154,7 @@ impl Body<'_> {
         self.open(Kind::Function, (Types::NONE, results), start)
     }
 
-    fn block_type(&self, r: &mut Reader<'_>) -> Result<(Types, Types)> {
+    pub(super) fn block_type(&self, r: &mut Reader<'_>) -> Result<(Types, Types)> {
         match r.peek()? {
             0x40 => r.byte().map(|_| (Types::NONE, Types::NONE)),
             0x41..0x80 => Ok((Types::NONE, Types::One(r.val_type()?))),
@@ -156,7 +174,7 @@ impl Body<'_> {
         if kind != Kind::Block {
             self.settle_top(params.len())?;
         }
-        let start = if kind == Kind::Loop { self.join() } else { self.emitter.pc() };
+        let start = if kind == Kind::Loop { self.join() } else { self.emitter.offset() };
         if let Some(condition) = condition {
             self.emit(self.branch_if(condition.negated()))?;
         }
@@ -164,7 +182,7 @@ impl Body<'_> {
     }
 
     /// Checks that exactly the results of the innermost block are on its stack.
-    fn check_results(&mut self) -> Result<Block> {
+    pub(super) fn check_results(&mut self) -> Result<Block> {
         let block = self.innermost();
         self.check_top(block.results)?;
         if self.stacks.operands.len() != block.height + block.results.len() {
@@ -174,7 +192,7 @@ impl Body<'_> {
     }
 
     /// Makes the branch at `pc` go to the next instruction.
-    fn land(&mut self, pc: u32) {
+    pub(super) fn land(&mut self, pc: u32) {
         let target = self.join();
         let branch = &mut self.emitter.code[pc as usize];
         *branch = branch.with_target(target);
@@ -194,10 +212,12 @@ impl Body<'_> {
 
     pub(super) fn end_block(&mut self) -> Result<()> {
         let block = self.check_results()?;
-        if block.kind == Kind::Function {
-            self.br(0)?;
-            self.stacks.blocks.clear();
-            return Ok(());
+        match block.kind {
+            Kind::Function => return self.br(0).map(|()| self.stacks.blocks.clear()),
+            Kind::Try | Kind::Catch | Kind::CatchAll => {
+                return self.end_try(self.stacks.blocks.len() - 2);
+            }
+            Kind::Block | Kind::Loop | Kind::If | Kind::Else => {}
         }
         self.pop_settled(block.results.len())?;
         if block.kind == Kind::If {
@@ -206,10 +226,17 @@ impl Body<'_> {
             }
             self.land(block.start);
         }
+        self.close()
+    }
+
+    /// Leaves the innermost block, whose results have been popped into their slots.
+    pub(super) fn close(&mut self) -> Result<()> {
+        let block = self.innermost();
         if block.branches != NO_BRANCH {
             self.stacks.phase = Phase::Patch { next: block.branches, target: self.join() };
         }
         self.stacks.blocks.pop();
+        self.begin_region(self.innermost().pad)?;
         self.push_all(block.results)
     }
 
@@ -230,7 +257,7 @@ impl Body<'_> {
 
     /// Emits a branch to a block other than the function.
     fn emit_branch(&mut self, branch: Instr, block: usize) -> Result<()> {
-        let (pc, block) = (self.emitter.pc(), &mut self.stacks.blocks[block]);
+        let (pc, block) = (self.emitter.offset(), &mut self.stacks.blocks[block]);
         let target = match block.kind {
             Kind::Loop => block.start,
             _ => core::mem::replace(&mut block.branches, pc),
@@ -240,11 +267,15 @@ impl Body<'_> {
 
     /// Where a branch to the block leaves its values.
     fn destination(&self, block: &Block) -> u16 {
-        if block.kind == Kind::Function { 0 } else { self.operand_slot(block.height) }
+        match block.kind {
+            Kind::Function => 0,
+            Kind::Catch | Kind::CatchAll => self.operand_slot(block.height - 1),
+            _ => self.operand_slot(block.height),
+        }
     }
 
     /// Moves the values of a branch and takes it. Several values must be settled; the stack is unchanged.
-    fn carry_and_leave(&mut self, index: usize) -> Result<()> {
+    pub(super) fn carry_and_leave(&mut self, index: usize) -> Result<()> {
         let block = self.stacks.blocks[index];
         let (arity, to) = (block.label_types().len(), self.destination(&block));
         match self.stacks.operands.last().filter(|_| arity == 1).map(|operand| operand.location) {
@@ -262,7 +293,7 @@ impl Body<'_> {
     }
 
     /// Checks the values of a branch, and settles them if there are several.
-    fn prepare_branch(&mut self, index: usize) -> Result<usize> {
+    pub(super) fn prepare_branch(&mut self, index: usize) -> Result<usize> {
         let types = self.stacks.blocks[index].label_types();
         self.check_and_type_top(types)?;
         if types.len() > 1 {
@@ -287,7 +318,7 @@ impl Body<'_> {
         if self.prepare_branch(index)? == 0 && index != 0 {
             return self.emit_branch(self.branch_if(condition), index);
         }
-        let skip = self.emitter.pc();
+        let skip = self.emitter.offset();
         self.emit(self.branch_if(condition.negated()))?;
         self.carry_and_leave(index)?;
         self.land(skip);
@@ -297,7 +328,7 @@ impl Body<'_> {
     pub(super) fn br_table(&mut self, r: &mut Reader<'_>) -> Result<()> {
         let targets_left = r.u32()?;
         let index = self.pop_location(ValType::I32)?;
-        self.stacks.phase = Phase::BranchTable(BranchTable { index, targets_left, arity: None });
+        self.stacks.phase = Phase::BranchTable(BranchTable { index, targets_left, values: None });
         Ok(())
     }
 
@@ -309,12 +340,12 @@ impl Body<'_> {
     ) -> Result<()> {
         let index = self.label(r)?;
         let block = self.stacks.blocks[index];
-        let arity = block.label_types().len();
-        if table.arity.is_some_and(|first| first != arity) {
+        let (arity, values) = (block.label_types().len(), self.count_values(block.label_types()));
+        if table.values.is_some_and(|first| first != values) {
             return Err(Invalid("type mismatch: the targets of br_table differ in arity"));
         }
         self.check_top(block.label_types())?;
-        if table.arity.is_none() {
+        if table.values.is_none() {
             self.settle_top(arity)?;
             let a = self.source(table.index, 0)?;
             let instr = self.reading(op::BR_TABLE, a).with_d(if arity == 0 { 1 } else { 2 });
@@ -327,13 +358,13 @@ impl Body<'_> {
         match block.kind {
             Kind::Function => {
                 let op = if arity == 1 { op::RETURN_VALUE } else { op::RETURN };
-                self.emit(Instr::new(op).with_target(self.emitter.pc()))?;
+                self.emit(Instr::new(op).with_target(self.emitter.offset()))?;
             }
             _ => self.emit_branch(Instr::new(op::BR), index)?,
         }
         self.stacks.phase = match table.targets_left.checked_sub(1) {
             Some(targets_left) => {
-                Phase::BranchTable(BranchTable { targets_left, arity: Some(arity), ..table })
+                Phase::BranchTable(BranchTable { targets_left, values: Some(values), ..table })
             }
             None => {
                 self.set_unreachable();

@@ -5,9 +5,11 @@
 //! own. Unreachable code is translated like any other, with zeros for the operands that it lacks.
 
 mod control;
+mod exceptions;
 mod numeric;
 mod operands;
 mod storage;
+mod vectors;
 
 use alloc::vec::Vec;
 
@@ -16,12 +18,14 @@ use base::limits::WASM_LOCALS_MAX;
 use super::budget::Budget;
 use super::emitter::Emitter;
 use super::reader::{Reader, unknown_opcode};
+use super::segments::DataSegments;
 use super::{Result, at_most};
 use crate::code::{CLEARED_BY_CALL, Instr, SCRATCH_SLOTS, WINDOW, op};
 use crate::error::Problem::Malformed;
 use crate::module::Module;
 use crate::types::ValType;
 use control::{Block, BranchTable, Kind};
+use exceptions::Clauses;
 use operands::{Location, Operand, Producer};
 
 /// What the next item of a body is.
@@ -34,6 +38,7 @@ enum Phase {
     },
     Instruction,
     BranchTable(BranchTable),
+    Clauses(Clauses),
     /// No item: the branches in the list that begins at `next` get their target.
     Patch {
         next: u32,
@@ -46,9 +51,12 @@ enum Phase {
 pub(super) struct Stacks {
     phase: Phase,
     function: usize,
+    /// In slots.
     params: usize,
-    /// Including the parameters.
-    locals: Vec<ValType>,
+    /// The type and the slot of each, including the parameters.
+    locals: Vec<(ValType, u16)>,
+    /// The slot after the locals.
+    first_operand: usize,
     operands: Vec<Operand>,
     operands_max: usize,
     blocks: Vec<Block>,
@@ -58,6 +66,17 @@ pub(super) struct Stacks {
 }
 
 impl Stacks {
+    fn add_locals(&mut self, budget: &mut Budget, count: usize, ty: ValType) -> Result<()> {
+        let end = self.first_operand + count * ty.slots();
+        at_most(end.saturating_sub(SCRATCH_SLOTS + 1), WASM_LOCALS_MAX, "locals in a function")?;
+        budget.reserve(&mut self.locals, count)?;
+        budget.work += count / 16;
+        self.locals
+            .extend((self.first_operand..end).step_by(ty.slots()).map(|slot| (ty, slot as u16)));
+        self.first_operand = end;
+        Ok(())
+    }
+
     pub(super) fn release(&mut self, budget: &mut Budget) {
         budget.release(&mut self.locals);
         budget.release(&mut self.operands);
@@ -71,7 +90,7 @@ pub(super) struct Body<'a> {
     pub(super) budget: &'a mut Budget,
     pub(super) emitter: &'a mut Emitter,
     pub(super) stacks: &'a mut Stacks,
-    pub(super) data_count: Option<usize>,
+    pub(super) data: &'a mut DataSegments,
 }
 
 impl Body<'_> {
@@ -81,11 +100,12 @@ impl Body<'_> {
         let stacks = &mut *self.stacks;
         stacks.locals.clear();
         stacks.operands.clear();
-        self.budget.reserve(&mut stacks.locals, params.len())?;
-        stacks.locals.extend_from_slice(params);
-        (stacks.phase, stacks.function, stacks.params) =
-            (Phase::LocalGroups, function, params.len());
-        stacks.operands_max = 0;
+        (stacks.phase, stacks.function) = (Phase::LocalGroups, function);
+        (stacks.first_operand, stacks.operands_max) = (0, 0);
+        params.iter().try_for_each(|ty| stacks.add_locals(self.budget, 1, *ty))?;
+        self.budget.work += params.len() / 4;
+        stacks.params = stacks.first_operand;
+        stacks.first_operand += SCRATCH_SLOTS + 1;
         self.begin_function_block()
     }
 
@@ -95,16 +115,12 @@ impl Body<'_> {
             Phase::LocalGroups => self.stacks.phase = Phase::Locals { groups_left: r.u32()? },
             Phase::Locals { groups_left: 0 } => self.clear_locals()?,
             Phase::Locals { groups_left } => {
-                let (count, ty) = (r.u32()? as usize, r.val_type()?);
-                let locals = &mut self.stacks.locals;
-                at_most(locals.len() + count, WASM_LOCALS_MAX, "locals in a function")?;
-                self.budget.reserve(locals, count)?;
-                self.budget.work += count / 64;
-                locals.resize(locals.len() + count, ty);
+                self.stacks.add_locals(self.budget, r.u32()? as usize, r.val_type()?)?;
                 self.stacks.phase = Phase::Locals { groups_left: groups_left - 1 };
             }
             Phase::Instruction => self.instruction(r)?,
             Phase::BranchTable(table) => self.branch_table_entry(r, table)?,
+            Phase::Clauses(clauses) => self.next_clause(r, clauses)?,
             Phase::Patch { next, target } => self.patch(next, target),
         }
         if !self.stacks.blocks.is_empty() {
@@ -139,6 +155,11 @@ impl Body<'_> {
             0x03 => self.begin_block(r, Kind::Loop),
             0x04 => self.begin_block(r, Kind::If),
             0x05 => self.begin_else(),
+            0x06 => self.begin_try(r),
+            0x07 => self.catch(Some(self.tag(r)?)),
+            0x08 => self.throw(self.tag(r)?),
+            0x09 => self.rethrow(self.label(r)?),
+            0x0a => self.throw_ref(),
             0x0b => self.end_block(),
             0x0c => self.label(r).and_then(|block| self.br(block)),
             0x0d => self.label(r).and_then(|block| self.br_if(block)),
@@ -148,9 +169,12 @@ impl Body<'_> {
             0x11 => self.call_indirect(r, op::CALL_INDIRECT),
             0x12 => self.call(r, op::TAIL_CALL),
             0x13 => self.call_indirect(r, op::TAIL_CALL_INDIRECT),
-            0x1a => self.pop(None).map(drop),
+            0x18 => self.delegate(r),
+            0x19 => self.catch(None),
+            0x1a => self.discard(),
             0x1b => self.select(None),
             0x1c => self.typed_select(r),
+            0x1f => self.try_table(r),
             opcode @ 0x20..=0x22 => self.local(r, opcode),
             0x23 => self.global_get(r),
             0x24 => self.global_set(r),
@@ -169,6 +193,7 @@ impl Body<'_> {
             0xd1 => self.ref_is_null(),
             0xd2 => self.ref_func(r),
             0xfc => self.prefixed(r),
+            0xfd => self.vector(r),
             opcode => Err(unknown_opcode(opcode)),
         }
     }

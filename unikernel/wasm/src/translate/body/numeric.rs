@@ -149,14 +149,28 @@ impl Body<'_> {
 
     pub(super) fn select(&mut self, declared: Option<ValType>) -> Result<()> {
         let condition = self.pop_location(I32)?;
+        self.check(0, declared)?;
+        if declared.or(self.stacks.operands.last().and_then(|it| it.ty)) == Some(ValType::V128) {
+            return self.select_vector(condition);
+        }
         let second = self.pop(declared)?;
         let first = self.pop(declared.or(second.ty))?;
         let ty = declared.or(second.ty).or(first.ty);
         if declared.is_none() && ty.is_some_and(ValType::is_reference) {
             return Err(Invalid("type mismatch: select needs a type for references"));
         }
-        let (a, b) = (self.source(condition, 0)?, self.source(first.location, 1)?);
-        let c = self.source(second.location, 2)?;
+        self.emit_select(condition, first.location, second.location, ty)
+    }
+
+    pub(super) fn emit_select(
+        &mut self,
+        condition: Location,
+        first: Location,
+        second: Location,
+        ty: Option<ValType>,
+    ) -> Result<()> {
+        let (a, b, c) =
+            (self.source(condition, 0)?, self.source(first, 1)?, self.source(second, 2)?);
         self.produce(self.reading(op::SELECT, a).with_b(b).with_c(c), ty)
     }
 

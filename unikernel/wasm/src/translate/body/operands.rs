@@ -41,12 +41,8 @@ impl Body<'_> {
         self.stacks.params as u8 + number
     }
 
-    pub(super) fn local_slot(&self, index: usize) -> u16 {
-        (if index < self.stacks.params { index } else { index + SCRATCH_SLOTS + 1 }) as u16
-    }
-
     pub(super) fn operand_slot(&self, height: usize) -> u16 {
-        self.local_slot(self.stacks.locals.len() + height)
+        (self.stacks.first_operand + height) as u16
     }
 
     /// The slot of the next operand to be pushed.
@@ -98,6 +94,14 @@ impl Body<'_> {
     pub(super) fn pop(&mut self, expected: Option<ValType>) -> Result<Operand> {
         self.check(0, expected)?;
         self.stacks.operands.pop().ok_or(TypeMismatch { expected, found: None })
+    }
+
+    /// The instruction `drop`.
+    pub(super) fn discard(&mut self) -> Result<()> {
+        if self.pop(None)?.ty == Some(ValType::V128) {
+            self.pop(None)?;
+        }
+        Ok(())
     }
 
     pub(super) fn pop_location(&mut self, expected: ValType) -> Result<Location> {
@@ -152,7 +156,7 @@ impl Body<'_> {
     }
 
     /// Emits an instruction that computes a value, and has it end up in `slot`.
-    fn emit_into(&mut self, slot: u16, instr: Instr) -> Result<()> {
+    pub(super) fn emit_into(&mut self, slot: u16, instr: Instr) -> Result<()> {
         let near = u8::try_from(slot).unwrap_or(self.scratch_slot(MOVE_SCRATCH));
         self.emit(instr.with_d(near))?;
         self.stacks.acc = Some(near);
@@ -163,8 +167,12 @@ impl Body<'_> {
     pub(super) fn produce(&mut self, instr: Instr, ty: Option<ValType>) -> Result<()> {
         let (slot, acc_before) = (self.top_slot(), self.stacks.acc);
         self.emit_into(slot, instr)?;
-        self.stacks.producer = u8::try_from(slot).ok().map(|_| Producer { slot, acc_before });
+        self.note_producer(slot, acc_before);
         self.push(ty, Location::Stack(slot))
+    }
+
+    pub(super) fn note_producer(&mut self, slot: u16, acc_before: Option<u8>) {
+        self.stacks.producer = u8::try_from(slot).ok().map(|_| Producer { slot, acc_before });
     }
 
     /// The last instruction, if it computes the value at `location` and nothing else has used that.
@@ -248,6 +256,6 @@ impl Body<'_> {
     /// Notes that branches arrive at the next instruction, and returns its address.
     pub(super) fn join(&mut self) -> u32 {
         (self.stacks.acc, self.stacks.producer) = (None, None);
-        self.emitter.pc()
+        self.emitter.offset()
     }
 }

@@ -5,7 +5,7 @@ use super::{Body, Reader, Result};
 use crate::code::{Instr, form, op};
 use crate::error::Problem::{Invalid, Malformed, TypeMismatch, Unsupported};
 use crate::error::Proposal;
-use crate::types::ValType::{self, F32, F64, FuncRef, I32, I64};
+use crate::types::ValType::{self, F32, F64, FuncRef, I32, I64, V128};
 
 /// For each load and store from 0x28 on: the type, the binary logarithm of the size, and the operation. Slots
 /// are untyped and extended with zeros, so several share one.
@@ -39,21 +39,25 @@ impl Body<'_> {
     /// `local.get`, `local.set` or `local.tee`.
     pub(super) fn local(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
         let index = r.index(self.stacks.locals.len(), "unknown local")?;
-        let (ty, slot) = (self.stacks.locals[index], self.local_slot(index));
-        if opcode != 0x20 {
-            let location = self.pop_location(ty)?;
-            self.assign(slot, location)?;
+        let (ty, slot) = self.stacks.locals[index];
+        match (opcode, ty) {
+            (0x20, _) => {}
+            (_, V128) => self.assign_vector(slot)?,
+            _ => self.pop_location(ty).and_then(|location| self.assign(slot, location))?,
         }
-        if opcode != 0x21 {
-            self.push(Some(ty), Location::Local(slot))?;
+        match (opcode, ty) {
+            (0x21, _) => Ok(()),
+            (_, V128) => self.push_vector([slot, slot + 1].map(Location::Local)),
+            _ => self.push(Some(ty), Location::Local(slot)),
         }
-        Ok(())
     }
 
     pub(super) fn global_get(&mut self, r: &mut Reader<'_>) -> Result<()> {
         let index = r.index(self.module.globals.len(), "unknown global")?;
-        let ty = self.module.globals[index].ty.value;
-        self.produce(Instr::new(op::GLOBAL_GET).with_imm(index as u32), Some(ty))
+        let global = self.module.globals[index];
+        global.slots().try_for_each(|slot| {
+            self.produce(Instr::new(op::GLOBAL_GET).with_imm(slot as u32), Some(global.ty.value))
+        })
     }
 
     pub(super) fn global_set(&mut self, r: &mut Reader<'_>) -> Result<()> {
@@ -62,9 +66,11 @@ impl Body<'_> {
         if !ty.is_mutable {
             return Err(Invalid("a global is immutable"));
         }
-        let location = self.pop_location(ty.value)?;
-        let a = self.source(location, 0)?;
-        self.emit(self.reading(op::GLOBAL_SET, a).with_imm(index as u32))
+        self.module.globals[index].slots().rev().try_for_each(|slot| {
+            let location = self.pop_location(ty.value)?;
+            let a = self.source(location, 0)?;
+            self.emit(self.reading(op::GLOBAL_SET, a).with_imm(slot as u32))
+        })
     }
 
     fn need_memory(&self) -> Result<()> {
@@ -81,15 +87,20 @@ impl Body<'_> {
     /// Reads the operands of a load or store, and returns its type, operation and offset.
     fn access(&self, r: &mut Reader<'_>, opcode: u8) -> Result<(ValType, u8, u32)> {
         let (ty, size, op) = ACCESSES[usize::from(opcode - 0x28)];
+        Ok((ty, op, self.memory_offset(r, size)?))
+    }
+
+    /// Reads the alignment and the offset of an access whose size has the given binary logarithm.
+    pub(super) fn memory_offset(&self, r: &mut Reader<'_>, size: u32) -> Result<u32> {
         match r.u32()? {
             64..128 => Err(Unsupported(Proposal::MultiMemory)),
             alignment if alignment > size => Err(Invalid("an alignment is larger than natural")),
-            _ => self.need_memory().and_then(|()| Ok((ty, op, r.u32()?))),
+            _ => self.need_memory().and_then(|()| r.u32()),
         }
     }
 
     /// Pops an address, and returns its slot and the offset, which takes over a constant.
-    fn address(&mut self, offset: u32) -> Result<(u8, u32)> {
+    pub(super) fn address(&mut self, offset: u32) -> Result<(u8, u32)> {
         let location = self.pop_location(I32)?;
         if let Location::Constant(address) = location
             && let Some(sum) = offset.checked_add(address as u32)
@@ -108,7 +119,17 @@ impl Body<'_> {
     pub(super) fn store(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
         let (ty, op, offset) = self.access(r, opcode)?;
         let value = self.pop_location(ty)?;
-        let ((a, offset), d) = (self.address(offset)?, self.source(value, 1)?);
+        let address = self.address(offset)?;
+        self.emit_store(op, address, value)
+    }
+
+    pub(super) fn emit_store(
+        &mut self,
+        op: u8,
+        (a, offset): (u8, u32),
+        value: Location,
+    ) -> Result<()> {
+        let d = self.source(value, 1)?;
         let instr = match self.stacks.acc == Some(d) {
             true => Instr::new(op).with_a(a).with_form(form::ACC_VALUE),
             false => self.reading(op, a),
@@ -135,7 +156,12 @@ impl Body<'_> {
     }
 
     /// Emits an instruction that takes its operands from consecutive slots, and leaves its result there.
-    fn slow(&mut self, instr: Instr, operands: &[ValType], result: Option<ValType>) -> Result<()> {
+    pub(super) fn slow(
+        &mut self,
+        instr: Instr,
+        operands: &[ValType],
+        result: Option<ValType>,
+    ) -> Result<()> {
         let mut from_the_top = operands.iter().rev().enumerate();
         from_the_top.try_for_each(|(depth, ty)| self.check(depth, Some(*ty)))?;
         let first = self.pop_settled(operands.len())?;
@@ -160,9 +186,11 @@ impl Body<'_> {
         Ok(r.index(self.module.element_segments, "unknown element segment")? as u16)
     }
 
-    fn data_segment(&self, r: &mut Reader<'_>) -> Result<u16> {
-        let count = self.data_count.ok_or(Malformed("the data count section is missing"))?;
-        Ok((self.module.element_segments + r.index(count, "unknown data segment")?) as u16)
+    fn data_segment(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        let count = self.data.declared.ok_or(Malformed("the data count section is missing"))?;
+        let index = r.index(count, "unknown data segment")?;
+        self.data.named = self.data.named.max(index + 1);
+        Ok((self.module.element_segments + index) as u32)
     }
 
     /// An instruction whose only immediate is a table.
@@ -188,15 +216,15 @@ impl Body<'_> {
 
     /// An instruction that begins with 0xfc.
     pub(super) fn prefixed(&mut self, r: &mut Reader<'_>) -> Result<()> {
-        let drop = |segment| Instr::new(op::DROP_SEGMENT).with_y(segment);
+        let drop = |segment| Instr::new(op::DROP_SEGMENT).with_imm(segment);
         match r.u32()? {
             number @ 0..=7 => self.numeric(op::TRUNC_SAT + number as u8),
             8 => {
                 let segment = self.data_segment(r)?;
                 self.memory_index(r)?;
-                self.slow(Instr::new(op::MEMORY_INIT).with_y(segment), &[I32; 3], None)
+                self.slow(Instr::new(op::MEMORY_INIT).with_imm(segment), &[I32; 3], None)
             }
-            9 => self.slow(drop(self.data_segment(r)?), &[], None),
+            9 => self.data_segment(r).and_then(|segment| self.slow(drop(segment), &[], None)),
             10 => {
                 self.memory_index(r)?;
                 self.memory_index(r)?;
@@ -208,7 +236,7 @@ impl Body<'_> {
                 let ty = self.module.segments[usize::from(segment)].element.unwrap_or(FuncRef);
                 self.table_transfer(op::TABLE_INIT, self.table(r)?, (segment, ty))
             }
-            13 => self.slow(drop(self.element_segment(r)?), &[], None),
+            13 => self.slow(drop(self.element_segment(r)?.into()), &[], None),
             14 => self.table_transfer(op::TABLE_COPY, self.table(r)?, self.table(r)?),
             15 => self.table_instruction(r, op::TABLE_GROW),
             16 => self.table_instruction(r, op::TABLE_SIZE),
