@@ -43,6 +43,7 @@ mod nics;
 mod proposals;
 mod requests;
 mod shutdown;
+mod slices;
 mod snapshots;
 mod store_memory;
 #[cfg(test)]
@@ -83,6 +84,8 @@ pub struct Node {
     lending: store_memory::Lending,
     faults: Faults,
     services: Services,
+    /// The codes of the services that wait for a slice.
+    slices: VecDeque<u8>,
     /// Pending requests to the services.
     waiting: Waiting,
     held: Held,
@@ -201,6 +204,7 @@ impl Node {
             lending: store_memory::Lending::default(),
             faults,
             services,
+            slices: VecDeque::new(),
             waiting: Waiting::default(),
             held: Held::default(),
             clients,
@@ -299,8 +303,8 @@ impl Node {
         self.about.machine = report;
     }
 
-    /// Called when the deadline of [`Node::poll_timeout`] has passed. May also be called at any other time.
-    pub fn handle_timeout(&mut self, now: Instant) {
+    /// Called when the deadline of [`Node::poll_deadline`] has passed. May also be called at any other time.
+    pub fn handle_deadline(&mut self, now: Instant) {
         self.note_time(now);
         self.pending = Pending::Anything;
         self.replica.handle_timeout(now);
@@ -310,8 +314,8 @@ impl Node {
         self.has_moved |= self.state.handle_timeout(now);
     }
 
-    /// When to call [`Node::handle_timeout`].
-    pub fn poll_timeout(&self, now: Instant) -> Option<Instant> {
+    /// When to call [`Node::handle_deadline`].
+    pub fn poll_deadline(&self, now: Instant) -> Option<Instant> {
         if self.is_stopped {
             return None;
         }

@@ -8,7 +8,7 @@ use base::{Instant, NodeId};
 use block::BlockCompletion;
 use bytes::Bytes;
 
-use crate::{Datagram, RequestId, Stream, StreamId, Streams};
+use crate::{Datagram, RequestId, Slice, Stream, StreamId, Streams};
 
 /// Something that has happened, other than a request or the outcome of an effect.
 pub enum Event<'a> {
@@ -51,4 +51,6 @@ pub enum Event<'a> {
     Closed(StreamId),
     /// All connections of the service, after [`StreamAction::Relay`](crate::StreamAction::Relay).
     Relay(&'a mut dyn Streams),
+    /// The service may do background work, after [`Effect::WantSlice`](crate::Effect::WantSlice).
+    Slice(Slice<'a>),
 }

@@ -1,5 +1,5 @@
 //! The event loop of the node. A single thread receives input, processes it to completion and sends the
-//! output; when there is nothing to do, it halts the processor.
+//! output. Then containers get a slice; when there is nothing to do, it halts the processor.
 
 use alloc::collections::VecDeque;
 use core::mem::ManuallyDrop;
@@ -77,7 +77,7 @@ pub fn run<T: Transport>(
         }
         let began = core::mem::replace(&mut now, moment.now);
         if due.is_some_and(|due| due <= now) {
-            node.handle_timeout(now);
+            node.handle_deadline(now);
         }
         tell_room(&mut node, &mut devices, &waiting);
         let is_late = || clock.now().since(began) > ITERATION_MAX;
@@ -103,7 +103,14 @@ pub fn run<T: Transport>(
             }
             turns = 0;
         }
-        due = node.poll_timeout(now);
+        due = node.poll_deadline(now);
+        if node.wants_slice() {
+            // It is no part of the iteration, so a program can neither delay output nor shrink the burst.
+            let elapsed = || clock.now().since(began + took);
+            node.run_slice(&elapsed, &|| has_input(&devices), took, due, now);
+            node.handle_iteration(0, elapsed());
+            continue;
+        }
         if took > ITERATION_MAX || has_console_work || has_input(&devices) {
             continue;
         }

@@ -87,6 +87,7 @@ impl Node {
                 self.lend(service, ticket, loan, now)
             }
             Effect::Reserve(Resource::SpareMemory(bytes)) => self.lend_spare(service, bytes, now),
+            Effect::WantSlice => self.slices.push_back(service.messages.code()),
             Effect::Signed(signed) => self.replica.handle_signed(signed, now),
             Effect::Datagram(datagram) => self.clients.send_datagram(datagram, now),
             Effect::Exhausted(resource, text) => {

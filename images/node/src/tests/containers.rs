@@ -3,6 +3,8 @@
 mod calendar;
 mod connections;
 mod health;
+mod isolation;
+mod limits;
 mod migration;
 mod scheduling;
 mod sharing;
@@ -40,8 +42,11 @@ const PRELUDE: &str = r#"
         (i32.load (i32.const 12)))"#;
 
 fn program(text: &str) -> Vec<u8> {
-    let text = format!("(module {PRELUDE} {text})");
-    let buffer = wast::parser::ParseBuffer::new(&text).unwrap();
+    assemble(&format!("(module {PRELUDE} {text})"))
+}
+
+fn assemble(text: &str) -> Vec<u8> {
+    let buffer = wast::parser::ParseBuffer::new(text).unwrap();
     wast::parser::parse::<wast::Wat<'_>>(&buffer).unwrap().encode().unwrap()
 }
 

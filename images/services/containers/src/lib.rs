@@ -12,6 +12,7 @@ mod fencing;
 mod instances;
 mod keys;
 mod lifecycle;
+mod limits;
 mod logs;
 mod memory;
 mod migration;
@@ -20,11 +21,13 @@ mod partition;
 mod programs;
 mod requests;
 mod runs;
+mod slices;
 #[cfg(feature = "slicing")]
 pub mod slicing;
 mod snapshots;
 mod spans;
 mod tunnels;
+mod turns;
 mod uploads;
 mod views;
 
@@ -88,6 +91,9 @@ pub struct Containers {
     /// Replicas that wait for their programs.
     assignments: VecDeque<Assignment>,
     runs: RunningReplicas,
+    awaits_slice: bool,
+    /// Whether the latest slice went to images and starts rather than to a program.
+    is_preparing: bool,
     tunnels: Tunnels,
     migrations: Migrations,
     fences: Fences,
@@ -150,6 +156,8 @@ impl Containers {
             programs: Programs::new(program_bytes),
             assignments: VecDeque::new(),
             runs: RunningReplicas::default(),
+            awaits_slice: false,
+            is_preparing: false,
             tunnels: Tunnels::new(id, probe, seed),
             migrations: Migrations::default(),
             fences: Fences::default(),
@@ -189,10 +197,13 @@ impl Containers {
         let state = self.scheduler.state();
         self.logs.prune(state, self.id.into());
         self.tunnels.handle_state(&self.scheduler, now);
-        // Until then, a replica that starts again finds its program.
-        if state.room().host(self.id.into()).is_none_or(|host| host.allocations.is_empty()) {
-            self.programs.prune();
-        }
+        // While it has its allocation, a replica that starts again finds its program.
+        let host = state.room().host(self.id.into());
+        self.programs.prune(&|digest| {
+            let mut allocations = host.iter().flat_map(|host| &host.allocations);
+            allocations.any(|it| it.revision.digest == *digest)
+                || self.assignments.iter().any(|it| it.revision.digest == *digest)
+        });
     }
 
     fn can_begin_upload(&self) -> bool {
@@ -305,6 +316,7 @@ impl Service for Containers {
                 let target = stream.destination().and_then(addresses::resolve);
                 self.tunnels.handle_accepted(stream.id(), target, &self.scheduler, now);
             }
+            Event::Slice(slice) => self.handle_slice(slice, now),
             Event::Ready(stream) => self.tunnels.handle_ready(stream.id()),
             Event::Closed(id) => self.tunnels.handle_closed(id),
             Event::Relay(streams) => {
@@ -324,18 +336,15 @@ impl Service for Containers {
         if self.can_begin_upload() {
             self.uploads.begin(&mut self.blobs.store, &mut self.outbox);
         }
-        self.uploads.handle_timeout(&mut self.blobs.store, &mut self.outbox, now);
+        self.uploads.handle_timeout(&mut self.blobs.store, now);
         self.snapshots.handle_timeout(&mut self.runs, now);
         self.advance_migrations(now);
-        self.start_next(now);
-        self.run_slice(now);
+        self.runs.handle_timeout(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let has_work = self.can_start()
-            || self.can_begin_upload()
-            || self.dry_runs.has_work()
-            || !self.outbox.effects.is_empty();
+        let has_work =
+            self.can_begin_upload() || self.dry_runs.has_work() || !self.outbox.effects.is_empty();
         Instant::earliest([
             has_work.then_some(Instant::ORIGIN),
             self.scheduler.poll_timeout(),
@@ -363,7 +372,8 @@ impl Service for Containers {
             } else if core::mem::take(&mut self.is_state_changed) {
                 self.follow_state(now);
             } else if !self.settle_next(now) && !self.borrow() {
-                return self.tunnels.has_work().then_some(Effect::Stream(StreamAction::Relay));
+                let relay = self.tunnels.has_work().then_some(Effect::Stream(StreamAction::Relay));
+                return relay.or_else(|| self.ask_for_slice());
             }
         }
         self.outbox.effects.pop_front()

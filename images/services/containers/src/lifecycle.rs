@@ -3,7 +3,6 @@
 use alloc::format;
 use alloc::string::String;
 
-use base::limits::CONTAINER_SLICE_FUEL;
 use base::{Duration, Instant, NodeId};
 use crypto::{Digest, Hasher};
 use log::Level;
@@ -59,6 +58,8 @@ impl Containers {
             Output::Stop { epoch, .. } => {
                 self.assignments.retain(|assignment| assignment.epoch != epoch);
                 self.forget_arrival(epoch);
+                // Its program may be unused now.
+                self.is_state_changed = true;
                 self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
             }
             Output::FetchImage { digest, size_bytes, from } => match NodeId::new(from.0) {
@@ -71,24 +72,28 @@ impl Containers {
 
     /// Whether [`Containers::start_next`] would make progress.
     pub(super) fn can_start(&self) -> bool {
-        self.programs.has_work() || self.can_take_assignment()
+        (self.programs.has_work() || self.next_assignment().is_some()) && self.has_memory()
     }
 
-    fn can_take_assignment(&self) -> bool {
-        !self.assignments.is_empty() && !self.programs.is_loading() && self.has_memory()
+    /// The first one that need not wait for an image that is being loaded.
+    fn next_assignment(&self) -> Option<usize> {
+        self.assignments.iter().position(|it| !self.programs.must_wait(&it.revision))
     }
 
-    /// Starts the next program, or does a part of loading it.
+    /// Starts the next program, and does a part of loading others.
     pub(super) fn start_next(&mut self, now: Instant) {
-        if let Some((digest, Err(failure))) = self.programs.work(&mut self.blobs.store) {
+        if !self.has_memory() {
+            return;
+        }
+        if let Some((digest, failure)) = self.programs.work(&mut self.blobs.store) {
             return self.handle_unloadable(digest, failure, now);
         }
-        let can_take = self.can_take_assignment();
-        let Some(assignment) = self.assignments.pop_front_if(|_| can_take) else { return };
-        let Some(program) = self.programs.get(&assignment.revision.digest) else {
-            self.programs.load(assignment.revision.digest);
-            return self.assignments.push_front(assignment);
+        let Some(index) = self.next_assignment() else { return };
+        let revision = &self.assignments[index].revision;
+        let Some(program) = self.programs.get(&revision.digest) else {
+            return self.programs.load(revision);
         };
+        let Some(assignment) = self.assignments.remove(index) else { return };
         if let Some(source) = assignment.source {
             return self.receive(assignment, source, program, now);
         }
@@ -133,22 +138,6 @@ impl Containers {
         }
         self.logs.log(assignment.origin, &format!("cannot start: {reason}"));
         self.scheduler.handle_event(assignment.epoch, Event::Trapped, now);
-    }
-
-    /// Lets the next program execute, if this node still owns it. If not, the scheduler is about to stop it.
-    pub(super) fn run_slice(&mut self, now: Instant) {
-        let Some((_, run)) = self.runs.next_turn(now) else { return };
-        if run.ending.is_none()
-            && run.paused_at.is_none()
-            && self.scheduler.may_run(run.assignment.epoch, now)
-        {
-            let fuel = CONTAINER_SLICE_FUEL;
-            #[cfg(feature = "slicing")]
-            let fuel = self.slicer.fuel(fuel, run.assignment.epoch);
-            run.process.run(fuel, now);
-            run.rests_until = (run.rest > Duration::ZERO).then(|| now + run.rest);
-            self.tunnels.program_ends.handle_slice(run.assignment.epoch);
-        }
     }
 
     /// Takes the outputs of the next program to which something has happened. Returns whether there was one.

@@ -1,7 +1,7 @@
 //! Borrows memory from the store, so that a node without containers pays nothing for them.
 //!
-//! Replicas get memory of the data, which the log has set aside for them. Programs, logs and uploads get that
-//! of values that only replies need, which concerns no other node.
+//! Replicas and large programs get memory of the data, which the log has set aside for them. Small programs,
+//! logs and uploads get that of values that only replies need, which concerns no other node.
 
 use kv::service::ClientMemory;
 use service::{Loan, MemorySizes};
@@ -20,7 +20,7 @@ const PROGRAMS_MIN_BYTES: usize = 256 * 1024;
 pub(super) struct Memory {
     /// What the data and replicas share; 0 if the node is too small for replicas.
     pub(super) shared_bytes: u64,
-    /// For all programs, and as much for an upload or a snapshot.
+    /// For all small programs, and as much for an upload or a snapshot.
     pub(super) program_bytes: usize,
     pub(super) log_bytes: usize,
     /// What it has asked for last, and how much of that it has.
@@ -64,7 +64,8 @@ impl Containers {
         Loan {
             data_bytes: (self.runs.reserved_bytes()
                 + self.migrations.reserved_bytes()
-                + assigned.sum::<u64>()) as usize,
+                + assigned.sum::<u64>()) as usize
+                + self.programs.borrowed_bytes(),
             reply_bytes: parts.iter().map(|(is_used, bytes)| usize::from(*is_used) * bytes).sum(),
         }
     }

@@ -1,6 +1,10 @@
-//! The translated images of a node, which all replicas share. They are read from the disk one at a time.
+//! The translated images of a node, which all replicas share.
+//!
+//! Small programs share a budget. A large one borrows what the log has set aside for it, and uses that budget
+//! only if it has grown since it was measured, with a new version of the runtime.
 
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
 
@@ -8,8 +12,14 @@ use base::LiteMap;
 use blobs::Store;
 use bytes::{Buf, Bytes};
 use crypto::{Digest, Hasher};
+use sched::state::Revision;
 use wasi::Program;
-use wasm::Translator;
+use wasm::{Problem, TranslateError, Translator};
+
+use super::slices::STEP_BYTES;
+
+/// While a large program is loaded, it holds one part in so many of the free budget.
+const EXCESS_PART: usize = 4;
 
 /// Why there is no program.
 pub(super) enum Failure {
@@ -21,109 +31,179 @@ pub(super) enum Failure {
 
 struct Load {
     digest: Digest,
-    /// After an error, the rest is still read: only the digest tells whether damage is its cause.
-    translator: Result<Box<Translator>, String>,
-    hasher: Hasher,
+    borrowed_bytes: usize,
+    /// Its part of the budget.
+    local_bytes: usize,
+    translator: Result<Box<Translator>, TranslateError>,
+    /// For a second attempt, since a disk may return a wrong sector once. That one reads on after an error:
+    /// only the digest tells whether damage is the cause.
+    hasher: Option<Hasher>,
     next_block: u32,
+    /// The disk reads a block while the previous one is translated.
     read: Option<blobs::Id>,
+    ahead: Bytes,
     untranslated: Bytes,
-    /// A disk may return a wrong sector once.
-    is_repeated: bool,
 }
 
 pub(super) struct Programs {
     budget_bytes: usize,
-    loaded: LiteMap<Digest, Rc<Program>>,
-    load: Option<Load>,
+    /// Each with the memory that it has borrowed.
+    loaded: LiteMap<Digest, (Rc<Program>, usize)>,
+    /// A small and a large one, which may take a minute.
+    loads: [Option<Load>; 2],
 }
 
 impl Programs {
     pub(super) fn new(budget_bytes: usize) -> Programs {
-        Programs { budget_bytes, loaded: LiteMap::new(), load: None }
+        Programs { budget_bytes, loaded: LiteMap::new(), loads: [None, None] }
     }
 
     pub(super) fn get(&self, digest: &Digest) -> Option<Rc<Program>> {
-        self.loaded.get(digest).cloned()
+        self.loaded.get(digest).map(|(program, _)| program.clone())
+    }
+
+    fn loads(&self) -> impl Iterator<Item = &Load> {
+        self.loads.iter().flatten()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.loaded.values().map(|program| program.module().heap_bytes()).sum()
+        self.loaded.values().map(|(program, _)| program.module().heap_bytes()).sum()
+    }
+
+    /// What large programs need of the memory for data.
+    pub(super) fn borrowed_bytes(&self) -> usize {
+        let loaded = self.loaded.values().map(|(_, borrowed)| *borrowed);
+        loaded.chain(self.loads().map(|load| load.borrowed_bytes)).sum()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.loaded.is_empty() && self.load.is_none()
+        self.loaded.is_empty() && self.loads().next().is_none()
     }
 
-    /// Drops the programs without replicas.
-    pub(super) fn prune(&mut self) {
-        self.loaded.retain(|_, program| Rc::strong_count(program) > 1);
+    /// Drops the programs that neither run nor are wanted.
+    pub(super) fn prune(&mut self, is_wanted: &dyn Fn(&Digest) -> bool) {
+        self.loaded.retain(|digest, (it, _)| Rc::strong_count(it) > 1 || is_wanted(digest));
+        for load in &mut self.loads {
+            load.take_if(|load| !is_wanted(&load.digest));
+        }
     }
 
-    pub(super) fn is_loading(&self) -> bool {
-        self.load.is_some()
+    /// Whether its program is missing, and cannot begin to load either.
+    pub(super) fn must_wait(&self, revision: &Revision) -> bool {
+        self.loads[usize::from(code_bytes(revision) > 0)].is_some()
+            && !self.loaded.contains_key(&revision.digest)
     }
 
     /// Whether [`Programs::work`] would make progress.
     pub(super) fn has_work(&self) -> bool {
-        self.load.as_ref().is_some_and(|load| load.read.is_none())
+        self.loads().any(Load::has_work)
     }
 
-    /// Starts to load an image. Programs without replicas make room for it.
-    pub(super) fn load(&mut self, digest: Digest) {
-        self.prune();
-        let translated_bytes = self.budget_bytes.saturating_sub(self.memory_bytes());
-        let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
-        self.load = Some(Load {
-            digest,
-            translator: Ok(Box::new(Translator::new(&limits))),
-            hasher: Hasher::new(),
-            next_block: 0,
-            read: None,
-            untranslated: Bytes::new(),
-            is_repeated: false,
-        });
+    /// Starts to load an image. Small programs that do not run make room for another.
+    pub(super) fn load(&mut self, revision: &Revision) {
+        let borrowed_bytes = code_bytes(revision) as usize;
+        let is_large = borrowed_bytes > 0;
+        self.loaded
+            .retain(|_, (it, borrowed)| is_large || *borrowed > 0 || Rc::strong_count(it) > 1);
+        let loaded = self.loaded.values();
+        let used = loaded.map(|(it, borrowed)| it.module().heap_bytes().saturating_sub(*borrowed));
+        let used = used.chain(self.loads().map(|load| load.local_bytes)).sum();
+        let free = self.budget_bytes.saturating_sub(used);
+        let local_bytes = if is_large { free / EXCESS_PART } else { free };
+        self.loads[usize::from(is_large)] =
+            Some(Load::new(revision.digest, borrowed_bytes, local_bytes, None));
     }
 
     /// A block that cannot be read is left out, so the digest will differ.
     pub(super) fn handle_read(&mut self, id: blobs::Id, result: Result<Bytes, blobs::Error>) {
-        if let Some(load) = self.load.as_mut().filter(|load| load.read == Some(id)) {
-            (load.read, load.untranslated) = (None, result.unwrap_or_default());
-            load.hasher.update(&load.untranslated);
+        if let Some(load) = self.loads.iter_mut().flatten().find(|load| load.read == Some(id)) {
+            (load.read, load.ahead) = (None, result.unwrap_or_default());
         }
     }
 
-    /// Does a bounded amount of work. Returns the result when a load has ended.
-    pub(super) fn work(&mut self, store: &mut Store) -> Option<(Digest, Result<(), Failure>)> {
-        let load = self.load.as_mut().filter(|load| load.read.is_none())?;
-        if let (Ok(translator), false) = (&mut load.translator, load.untranslated.is_empty()) {
-            match translator.feed(&load.untranslated) {
-                Ok(count) => load.untranslated.advance(count),
-                Err(error) => load.translator = Err(error.to_string()),
+    /// Does a bounded amount of work. Returns the image that has turned out to be useless.
+    pub(super) fn work(&mut self, store: &mut Store) -> Option<(Digest, Failure)> {
+        let place = self.loads.iter_mut().find(|it| it.as_ref().is_some_and(Load::has_work))?;
+        let Load { digest, borrowed_bytes, local_bytes, translator, hasher, .. } =
+            place.take_if(|load| !load.advance(store))?;
+        let failure = match (translator.and_then(|it| it.finish()), hasher.map(Hasher::finish)) {
+            (Ok(module), _) if module.digest() == digest => match Program::new(Rc::new(module)) {
+                Ok(program) => {
+                    self.loaded.insert(digest, (Rc::new(program), borrowed_bytes));
+                    return None;
+                }
+                Err(error) => Failure::Rejected(error.to_string()),
+            },
+            (_, None) => {
+                *place = Some(Load::new(digest, borrowed_bytes, local_bytes, Some(Hasher::new())));
+                return None;
             }
-            return None;
+            (Err(error), Some(found)) if found == digest => Failure::Rejected(explain(error)),
+            _ => Failure::Damaged,
+        };
+        Some((digest, failure))
+    }
+}
+
+fn code_bytes(_: &Revision) -> u32 {
+    0
+}
+
+/// The upload has passed all fixed limits, so a module that is too large lacks memory.
+fn explain(error: TranslateError) -> String {
+    match error.problem {
+        Problem::TooLarge { .. } | Problem::OutOfMemory => {
+            format!(
+                "{error}; run fewer images, or give the nodes more memory ('coterie up --memory')"
+            )
         }
-        if let Ok(id) = store.read(&load.digest, load.next_block) {
-            (load.read, load.next_block) = (Some(id), load.next_block + 1);
-            return None;
+        _ => error.to_string(),
+    }
+}
+
+impl Load {
+    fn new(
+        digest: Digest,
+        borrowed_bytes: usize,
+        local_bytes: usize,
+        hasher: Option<Hasher>,
+    ) -> Load {
+        let translated_bytes = borrowed_bytes + local_bytes;
+        let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
+        Load {
+            digest,
+            borrowed_bytes,
+            local_bytes,
+            translator: Ok(Box::new(Translator::new(&limits))),
+            hasher,
+            next_block: 0,
+            read: None,
+            ahead: Bytes::new(),
+            untranslated: Bytes::new(),
         }
-        self.finish()
     }
 
-    fn finish(&mut self) -> Option<(Digest, Result<(), Failure>)> {
-        let Load { digest, translator, hasher, is_repeated, .. } = self.load.take()?;
-        if hasher.finish() != digest {
-            drop(translator);
-            if is_repeated {
-                return Some((digest, Err(Failure::Damaged)));
+    fn has_work(&self) -> bool {
+        self.read.is_none() || !self.untranslated.is_empty()
+    }
+
+    /// Translates a piece. Returns false at the end of the attempt.
+    fn advance(&mut self, store: &mut Store) -> bool {
+        if self.untranslated.is_empty() {
+            self.untranslated = core::mem::take(&mut self.ahead);
+            self.read = store.read(&self.digest, self.next_block).ok();
+            self.next_block += 1;
+            if let Some(hasher) = &mut self.hasher {
+                hasher.update(&self.untranslated);
             }
-            self.load(digest);
-            self.load.as_mut()?.is_repeated = true;
-            return None;
+            return self.read.is_some() || !self.untranslated.is_empty();
         }
-        let program = translator
-            .and_then(|translator| translator.finish().map_err(|error| error.to_string()))
-            .and_then(|module| Program::new(Rc::new(module)).map_err(|error| error.to_string()));
-        let result = program.map(|program| _ = self.loaded.insert(digest, Rc::new(program)));
-        Some((digest, result.map_err(Failure::Rejected)))
+        let piece = &self.untranslated[..self.untranslated.len().min(STEP_BYTES)];
+        match self.translator.as_mut().map(|translator| translator.feed(piece)) {
+            Ok(Ok(count)) => self.untranslated.advance(count),
+            Ok(Err(error)) => self.translator = Err(error),
+            Err(_) => self.untranslated.clear(),
+        }
+        self.translator.is_ok() || self.hasher.is_some()
     }
 }

@@ -1,24 +1,22 @@
-//! The programs that run on this node. They take turns, one slice for each iteration of the event loop.
+//! The programs that run on this node.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use base::limits::{
-    CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
-    WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
-};
+use base::limits::CONTAINER_LOG_BYTES;
 use base::{Duration, Instant, LiteMap, NodeId};
 use sched::state::Revision;
-use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
-use wasi::{Process, Program, Rate, Status};
+use sched::{Epoch, Event, ReplicaId};
+use wasi::{Process, Program, Status};
+use wasm::Trap;
 
 use super::checks::Check;
+use super::limits::{self, RAISE_MEMORY, limits_of};
+use super::turns::{INPUT_LEAD, TIMER_LEAD, Turns};
 
-/// The stack takes at most one part in so many of a replica's memory.
-const STACK_PART: u64 = 16;
 /// So many functions of a stack are shown.
 const FRAMES_SHOWN_MAX: usize = 32;
 
@@ -58,6 +56,8 @@ pub(super) struct RunningReplica {
     pub(super) rests_until: Option<Instant>,
     /// The span of the call to the store that it waits for.
     pub(super) store_call: Option<trace::OpenSpan>,
+    /// Its place among the [`Turns`].
+    pub(super) virtual_time: Instant,
     is_queued: bool,
     due: Option<Instant>,
 }
@@ -77,6 +77,7 @@ impl RunningReplica {
             rest: Duration::ZERO,
             rests_until: None,
             store_call: None,
+            virtual_time: Instant::ORIGIN,
             is_queued: false,
             due: None,
         }
@@ -90,10 +91,22 @@ impl RunningReplica {
         }
     }
 
+    pub(super) fn may_execute(&self) -> bool {
+        self.ending.is_none() && self.paused_at.is_none()
+    }
+
+    fn memory_max_bytes(&self) -> u64 {
+        self.assignment.revision.template.resources.memory_bytes
+    }
+
+    pub(super) fn is_over_memory(&self) -> bool {
+        self.memory_bytes() > self.memory_max_bytes()
+    }
+
     /// The memory that counts towards its limit.
     pub(super) fn memory_bytes(&self) -> u64 {
         let usage = self.process.usage();
-        let stack_bytes = self.assignment.revision.template.resources.memory_bytes / STACK_PART;
+        let stack_bytes = limits::stack_bytes(self.memory_max_bytes());
         usage.memory_bytes
             + usage.table_bytes
             + usage.file_bytes
@@ -104,16 +117,22 @@ impl RunningReplica {
 
     /// If it has just ended: how, and the same for its log.
     pub(super) fn poll_end(&self) -> Option<(Event, String)> {
-        let limit = self.assignment.revision.template.resources.memory_bytes;
+        let limit = self.memory_max_bytes();
         let mut text = match self.process.status() {
             _ if self.ending.is_some() => return None,
             Status::Exited(code) => {
                 return Some((Event::Exited(code), format!("exited with code {code}")));
             }
-            Status::Trapped(trap) => format!("trapped: {trap}"),
-            _ if self.memory_bytes() > limit => {
-                format!("killed: it uses more than its {limit} bytes of memory")
+            _ if self.is_over_memory() => {
+                let need = self.memory_bytes();
+                format!(
+                    "killed: it uses more than its {limit} bytes of memory, at least {need}; {RAISE_MEMORY}"
+                )
             }
+            Status::Trapped(trap @ Trap::StackExhausted) => {
+                format!("trapped: {trap}: {}", limits::explain_stack(limit))
+            }
+            Status::Trapped(trap) => format!("trapped: {trap}"),
             _ => return None,
         };
         for frame in self.process.stack_trace().take(FRAMES_SHOWN_MAX) {
@@ -133,7 +152,7 @@ pub(super) struct RunningReplicas {
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
     last_id: RunId,
-    runnable: VecDeque<RunId>,
+    turns: Turns,
     timers: BTreeSet<(Instant, RunId)>,
     /// Those that may have outputs, or another status.
     touched: BTreeSet<RunId>,
@@ -163,9 +182,10 @@ impl RunningReplicas {
             unix_nanos,
             limits,
         };
-        let process =
-            Process::new(program, &config, seed, now).map_err(|error| error.to_string())?;
-        self.add(RunningReplica::new(assignment, process, now));
+        let process = Process::new(program.clone(), &config, seed, now)
+            .map_err(|error| limits::explain_start(error, &program, &limits.runtime))?;
+        let virtual_time = self.turns.ahead_by(TIMER_LEAD);
+        self.add(RunningReplica { virtual_time, ..RunningReplica::new(assignment, process, now) });
         Ok(())
     }
 
@@ -250,11 +270,11 @@ impl RunningReplicas {
     /// Queues a run that can execute, and sets its timer.
     pub(super) fn schedule(&mut self, id: RunId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
-        let may_run = run.ending.is_none() && run.paused_at.is_none();
+        let may_run = run.may_execute();
         let is_runnable = may_run && run.process.status() == Status::Runnable;
         if is_runnable && run.rests_until.is_none() && !run.is_queued {
             run.is_queued = true;
-            self.runnable.push_back(id);
+            self.turns.push(id, &mut run.virtual_time, INPUT_LEAD);
         }
         let due = match run.ending {
             Some((_, until)) => Some(until),
@@ -272,52 +292,31 @@ impl RunningReplicas {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let has_work = !self.runnable.is_empty() || !self.touched.is_empty();
+        let has_work = !self.touched.is_empty();
         if has_work { Some(Instant::ORIGIN) } else { self.timers.first().map(|(due, _)| *due) }
     }
 
-    /// The run whose turn it is. Those whose time has come join the queue.
-    pub(super) fn next_turn(&mut self, now: Instant) -> Option<(RunId, &mut RunningReplica)> {
+    /// Queues those whose time has come.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
         while let Some(&(_, id)) = self.timers.first().filter(|(due, _)| *due <= now) {
             self.timers.pop_first();
             let run = self.runs.get_mut(&id).expect("a timer ends with its run");
             run.due = None;
             if !core::mem::replace(&mut run.is_queued, true) {
-                self.runnable.push_back(id);
+                self.turns.push(id, &mut run.virtual_time, TIMER_LEAD);
             }
         }
-        let id = core::iter::from_fn(|| self.runnable.pop_front())
-            .find(|id| self.runs.contains_key(id))?;
+    }
+
+    pub(super) fn has_turns(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    /// The run whose turn it is.
+    pub(super) fn next_turn(&mut self) -> Option<&mut RunningReplica> {
+        let id = core::iter::from_fn(|| self.turns.pop()).find(|id| self.runs.contains_key(id))?;
         let run = self.touch(id)?;
         (run.is_queued, run.rests_until) = (false, None);
-        Some((id, run))
-    }
-}
-
-/// Memory, files and streams may each take much of the limit. Their sum is checked after every slice.
-pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
-    let rate =
-        |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
-    let (memory, defaults) = (resources.memory_bytes, wasm::Limits::default());
-    let stack_bytes = (memory / STACK_PART).min(defaults.stack_bytes.into()) as u32;
-    wasi::Limits {
-        runtime: wasm::Limits {
-            // Programs reserve more than they write: Rust takes 1 MiB for its stack.
-            memory_bytes: (4 * memory).clamp(8 << 20, 1 << 32),
-            touched_bytes: memory,
-            stack_bytes: stack_bytes / 4 * 3,
-            call_depth: stack_bytes / 4 / 8,
-            table_elements: (memory / 64).min(defaults.table_elements.into()) as u32,
-            ..defaults
-        },
-        cpu: rate(resources.cpu_millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI)),
-        bandwidth: rate(resources.bandwidth_bytes_per_second),
-        // Clients must not be able to push a program over its limit: with full buffers, they take a quarter.
-        streams: (memory as usize / (8 * CONTAINER_STREAM_BUFFER_BYTES))
-            .clamp(1, WASI_STREAMS_DEFAULT),
-        stream_buffer_bytes: CONTAINER_STREAM_BUFFER_BYTES,
-        file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
-        log_bytes: CONTAINER_LOG_BYTES,
-        ..wasi::Limits::default()
+        Some(run)
     }
 }

@@ -11,7 +11,8 @@ use sched::Epoch;
 use wasi::{Output, Process, Status};
 
 use super::Containers;
-use super::runs::{RunId, RunningReplica, limits_of};
+use super::limits::limits_of;
+use super::runs::{RunId, RunningReplica};
 
 /// The age at which states are compared. By then every allowance of fuel and bandwidth is full again.
 const COMPARED_AT: Duration = Duration::from_secs(3_600);
@@ -141,7 +142,7 @@ impl Slicer {
         core::mem::take(&mut self.report)
     }
 
-    /// The fuel of the next slice: at most twice the usual, with all orders of magnitude equally likely.
+    /// The fuel of the next steps: at most twice the usual, with all orders of magnitude equally likely.
     pub(super) fn fuel(&mut self, usual: u64, epoch: Epoch) -> u64 {
         let Some((prng, _)) = &mut self.chance else { return usual };
         self.report.slices += 1;

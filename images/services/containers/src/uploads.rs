@@ -18,6 +18,7 @@ use wasm::Translator;
 
 use super::arguments;
 use super::outbox::Outbox;
+use super::slices::STEP_BYTES;
 
 const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);
 const GIVEN_UP: ServiceError =
@@ -116,20 +117,24 @@ impl Uploads {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         match self.current.as_ref().map(|upload| &upload.stage) {
             Some(Stage::Receiving { until }) => Some(*until),
-            Some(Stage::Working { is_blocked: false, .. }) => Some(Instant::ORIGIN),
             _ => None,
         }
     }
 
+    pub(super) fn handle_timeout(&mut self, store: &mut Store, now: Instant) {
+        if self.poll_timeout().is_some_and(|until| until <= now) {
+            self.give_up(store);
+        }
+    }
+
+    /// Whether [`Uploads::work`] would make progress.
+    pub(super) fn has_work(&self) -> bool {
+        matches!(self.current, Some(Upload { stage: Stage::Working { is_blocked: false, .. }, .. }))
+    }
+
     /// Does a bounded amount of work.
-    pub(super) fn handle_timeout(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
-        let Some(upload) = &mut self.current else { return };
-        let result = match &upload.stage {
-            Stage::Receiving { until } if *until <= now => Err(GIVEN_UP),
-            Stage::Working { is_blocked: false, .. } => upload.work(store, outbox, now),
-            _ => Ok(()),
-        };
-        if let Err(error) = result {
+    pub(super) fn work(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
+        if let Some(Err(error)) = self.current.as_mut().map(|it| it.work(store, outbox, now)) {
             self.fail(error, store, outbox);
         }
     }
@@ -150,7 +155,7 @@ impl Uploads {
     ) -> Option<Stored> {
         self.current.as_ref().filter(|upload| upload.write == write)?;
         if let Err(error) = result {
-            self.fail(not_stored(error), store, outbox);
+            self.fail(not_stored(error, 0, store), store, outbox);
         }
         match self.current.take()?.stage {
             Stage::Committing(stored) => Some(stored),
@@ -162,6 +167,7 @@ impl Uploads {
         let Some(part) = self.queue.pop_front() else { return };
         match store.begin() {
             Ok(write) => {
+                store.skip_hashing(write);
                 let translator = Some(Box::new(Translator::new(&self.limits)));
                 let (connection, stage) =
                     (part.connection, Stage::Receiving { until: Instant::ORIGIN });
@@ -169,7 +175,8 @@ impl Uploads {
                     .insert(Upload { connection, write, translator, size_bytes: 0, stage })
                     .take(part);
             }
-            Err(error) => outbox.respond(part.id, Response::Error(not_stored(error))),
+            Err(error) => outbox
+                .respond(part.id, Response::Error(not_stored(error, part.unwritten.len(), store))),
         }
     }
 
@@ -208,9 +215,12 @@ impl Upload {
             return Ok(());
         };
         if !part.untranslated.is_empty() {
-            part.untranslated.advance(translator.feed(&part.untranslated).map_err(invalid)?);
+            let piece = &part.untranslated[..part.untranslated.len().min(STEP_BYTES)];
+            part.untranslated.advance(translator.feed(piece).map_err(invalid)?);
         } else if !part.unwritten.is_empty() {
-            let count = store.write(self.write, &part.unwritten).map_err(not_stored)?;
+            let count = store
+                .write(self.write, &part.unwritten)
+                .map_err(|it| not_stored(it, self.size_bytes, store))?;
             part.unwritten.advance(count);
             *is_blocked = count == 0;
         } else if !part.is_last {
@@ -219,7 +229,9 @@ impl Upload {
         } else if let Some(translator) = self.translator.take() {
             let module = Rc::new(translator.finish().map_err(invalid)?);
             let digest = wasi::Program::new(module).map_err(invalid)?.module().digest();
-            store.commit(self.write, digest).map_err(not_stored)?;
+            store
+                .commit(self.write, digest)
+                .map_err(|it| not_stored(it, self.size_bytes, store))?;
             let (id, name, size_bytes) = (part.id, part.name.clone(), self.size_bytes as u32);
             self.stage = Stage::Committing(Stored { id, name, size_bytes });
         }
@@ -227,12 +239,18 @@ impl Upload {
     }
 }
 
-fn not_stored(error: blobs::Error) -> ServiceError {
+/// An image fails after so many of its bytes have arrived.
+fn not_stored(error: blobs::Error, size_bytes: usize, store: &Store) -> ServiceError {
     let (code, advice) = match error {
-        blobs::Error::Full => {
-            (ErrorCode::Full, "delete images, or create the cluster with larger disks")
-        }
-        _ => (ErrorCode::Busy, "try again, or use another node"),
+        blobs::Error::Full => (
+            ErrorCode::Full,
+            format_args!(
+                "it needs at least {size_bytes} bytes, and all images together get {}, an eighth of the \
+                 disk: delete images, or create the cluster with larger disks ('coterie up --disk-size')",
+                store.capacity_bytes()
+            ),
+        ),
+        _ => (ErrorCode::Busy, format_args!("try again, or use another node")),
     };
     ServiceError::of(code, format_args!("the image is not stored: {error}; {advice}"))
 }

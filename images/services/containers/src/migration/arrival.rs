@@ -13,8 +13,9 @@ use wasm::CHUNK_BYTES;
 
 use super::state::{self, State};
 use super::{CHUNKS, LAST_STATE, PROGRESS, message};
+use crate::limits::limits_of;
 use crate::outbox::Outbox;
-use crate::runs::{Assignment, limits_of};
+use crate::runs::Assignment;
 
 /// It reports at least this often, so that the source knows that it is still there.
 const REPORT_EVERY: Duration = Duration::from_millis(100);

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use base::codec::Writer;
 use base::limits::{
-    MIGRATION_PAUSED_SILENCE_MAX_MS, MIGRATION_PREPARATION_MAX_MS, MIGRATION_ROUNDS_MAX,
-    MIGRATION_SILENCE_MAX_MS,
+    MIGRATION_PAUSED_SILENCE_MAX_MS, MIGRATION_PREPARATION_MAX_MS,
+    MIGRATION_PREPARATION_PER_MIB_MS, MIGRATION_ROUNDS_MAX, MIGRATION_SILENCE_MAX_MS,
 };
 use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
@@ -86,7 +86,14 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    pub(super) fn new(epoch: Epoch, next: Epoch, to: NodeId, now: Instant) -> Departure {
+    pub(super) fn new(
+        epoch: Epoch,
+        next: Epoch,
+        to: NodeId,
+        image_bytes: u32,
+        now: Instant,
+    ) -> Departure {
+        let loading_ms = u64::from(image_bytes >> 20) * MIGRATION_PREPARATION_PER_MIB_MS;
         Departure {
             epoch,
             next,
@@ -95,7 +102,7 @@ impl Departure {
             window: VecDeque::new(),
             confirmed: 0,
             repeat_at: now,
-            give_up_at: now + Duration::from_millis(MIGRATION_PREPARATION_MAX_MS),
+            give_up_at: now + Duration::from_millis(MIGRATION_PREPARATION_MAX_MS + loading_ms),
             round_bytes: 0,
             rounds: 0,
             sent_bytes: 0,

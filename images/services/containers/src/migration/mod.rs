@@ -79,7 +79,9 @@ impl Containers {
         match self.runs.touch_epoch(epoch).zip(to) {
             Some((run, to)) => {
                 run.is_leaving = true;
-                self.migrations.departures.push(Departure::new(epoch, next, to, now));
+                let image = self.scheduler.state().images().get(&run.assignment.revision.digest);
+                let image_bytes = image.map_or(0, |image| image.size_bytes);
+                self.migrations.departures.push(Departure::new(epoch, next, to, image_bytes, now));
             }
             None => self.scheduler.handle_event(
                 epoch,

@@ -1,0 +1,55 @@
+//! Gives services the processor time that the node's own work leaves.
+
+use core::cell::Cell;
+
+use base::{Duration, Instant, limits};
+use service::{Event, Slice};
+use wire::ServiceId;
+
+use super::{Node, Pending};
+
+const SLICE_MAX: Duration = Duration::from_micros(limits::SLICE_MAX_US);
+const SIMULATED_STEP: Duration =
+    Duration::from_micros(limits::SLICE_MAX_US / Slice::SIMULATED_STEPS);
+
+impl Node {
+    /// Whether a service waits for [`Node::run_slice`].
+    #[inline]
+    pub fn wants_slice(&self) -> bool {
+        !self.slices.is_empty()
+    }
+
+    /// Lets a service work after the iteration that began at `now` and `took` so long, until there is input or
+    /// the node is `due`. However busy the node is, the service gets half as much time as the iteration, up
+    /// to a whole slice. Outputs may follow.
+    #[inline(never)]
+    pub fn run_slice(
+        &mut self,
+        elapsed: &dyn Fn() -> Duration,
+        has_input: &dyn Fn() -> bool,
+        took: Duration,
+        due: Option<Instant>,
+        now: Instant,
+    ) {
+        let Some(service) = self.slices.pop_front() else { return };
+        let min = Duration::from_nanos(took.as_nanos() / 2);
+        let max = due.map_or(SLICE_MAX, |due| due.since(now + took)).max(min).min(SLICE_MAX);
+        let slice = Slice { elapsed, has_input, min, max };
+        self.services.notify(ServiceId::new(service), Event::Slice(slice), now);
+        self.pending = Pending::Anything;
+    }
+
+    /// For callers without a running clock: [`Node::handle_deadline`], and a slice of a fixed number of steps.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.handle_deadline(now);
+        let clock = Cell::new(SIMULATED_STEP);
+        let elapsed = || clock.replace(clock.get() + SIMULATED_STEP);
+        self.run_slice(&elapsed, &|| false, Duration::ZERO, None, now);
+    }
+
+    /// When to call [`Node::handle_timeout`].
+    pub fn poll_timeout(&self, now: Instant) -> Option<Instant> {
+        let slice = (self.wants_slice() && !self.is_stopped).then_some(self.called.min(now));
+        Instant::earliest([slice, self.poll_deadline(now)])
+    }
+}

@@ -1,0 +1,87 @@
+//! Turns the resources of a replica into the limits of its program, and says which one it has reached.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+
+use base::limits::{
+    CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
+    WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
+};
+use sched::ResourceRequirement;
+use wasi::{Program, Rate, StartError};
+use wasm::{InstantiateError, PAGE_BYTES};
+
+/// The stack takes one part in so many of a replica's memory …
+const STACK_PART: u64 = 16;
+/// … and its tables have an element for so many bytes of it.
+const BYTES_PER_ELEMENT: u64 = 8;
+/// A migration saves both in one call.
+const STACK_MAX_BYTES: u64 = 1 << 20;
+const ELEMENTS_MAX: u64 = 1 << 18;
+/// A program may reserve this multiple of its memory. One write to the highest address makes the table of its
+/// chunks take half of the memory, before anybody can check that.
+const RESERVED_FACTOR: u64 = 256;
+const RESERVED_MIN_BYTES: u64 = 32 << 20;
+
+pub(super) const RAISE_MEMORY: &str = "raise --memory (resources.memory_bytes)";
+
+/// The part of a replica's memory that is set aside for its stack.
+pub(super) fn stack_bytes(memory_bytes: u64) -> u64 {
+    (memory_bytes / STACK_PART).min(STACK_MAX_BYTES)
+}
+
+/// What to say when that is used up.
+pub(super) fn explain_stack(memory_bytes: u64) -> String {
+    let bytes = stack_bytes(memory_bytes);
+    let advice = advice(bytes == STACK_MAX_BYTES);
+    format!("it needs more than its {bytes} bytes of stack; {advice}")
+}
+
+/// Why a program does not start with these limits.
+pub(super) fn explain_start(error: StartError, program: &Program, limits: &wasm::Limits) -> String {
+    match error {
+        StartError::Instance(InstantiateError::MemoryTooLarge) => {
+            let need = program.module().memory().map_or(0, |it| u64::from(it.min) * PAGE_BYTES);
+            let (limit, enough) = (limits.memory_bytes, need.div_ceil(RESERVED_FACTOR << 20));
+            format!(
+                "it reserves {need} bytes, and may reserve {limit}; {RAISE_MEMORY} to {enough}Mi"
+            )
+        }
+        StartError::Instance(InstantiateError::TablesTooLarge) => {
+            let limit = u64::from(limits.table_elements);
+            format!("its tables need more than {limit} elements; {}", advice(limit == ELEMENTS_MAX))
+        }
+        _ => error.to_string(),
+    }
+}
+
+fn advice(is_maximum: bool) -> &'static str {
+    if is_maximum { "no option raises that" } else { RAISE_MEMORY }
+}
+
+/// Memory, files and streams may each take much of the limit. Their sum is checked between steps.
+pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
+    let rate =
+        |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
+    let (memory, defaults) = (resources.memory_bytes, wasm::Limits::default());
+    let stack_bytes = stack_bytes(memory) as u32;
+    wasi::Limits {
+        runtime: wasm::Limits {
+            memory_bytes: memory.saturating_mul(RESERVED_FACTOR).clamp(RESERVED_MIN_BYTES, 1 << 32),
+            touched_bytes: memory,
+            stack_bytes: stack_bytes / 4 * 3,
+            call_depth: stack_bytes / 4 / 8,
+            table_elements: (memory / BYTES_PER_ELEMENT).min(ELEMENTS_MAX) as u32,
+            ..defaults
+        },
+        cpu: rate(resources.cpu_millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI)),
+        bandwidth: rate(resources.bandwidth_bytes_per_second),
+        // Clients must not be able to push a program over its limit: with full buffers, they take a quarter.
+        streams: (memory as usize / (8 * CONTAINER_STREAM_BUFFER_BYTES))
+            .clamp(1, WASI_STREAMS_DEFAULT),
+        stream_buffer_bytes: CONTAINER_STREAM_BUFFER_BYTES,
+        file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
+        log_bytes: CONTAINER_LOG_BYTES,
+        ..wasi::Limits::default()
+    }
+}

@@ -1,0 +1,52 @@
+//! Decides which program executes next: the one that has had the least time, as in fair queueing.
+//!
+//! Each program has a *virtual time*, which advances while it executes. One that has slept is moved up to
+//! shortly before the others, so it goes first, but cannot save up more than that lead.
+
+use alloc::collections::BTreeSet;
+
+use base::{Duration, Instant, limits};
+
+use super::runs::RunId;
+
+/// The lead of a program that wakes for input, which is enough for most requests …
+pub(super) const INPUT_LEAD: Duration = Duration::from_millis(40);
+/// … and of one whose timer has fired. That includes all that compute as fast as their limits allow.
+pub(super) const TIMER_LEAD: Duration = Duration::from_millis(10);
+/// A longer slice means that the host has taken the processor away, which is not the program's fault.
+pub(super) const CHARGE_MAX: Duration = Duration::from_micros(2 * limits::SLICE_MAX_US);
+
+/// The programs that can execute.
+pub(super) struct Turns {
+    queue: BTreeSet<(Instant, RunId)>,
+    /// The highest virtual time at which a turn has begun.
+    front: Instant,
+}
+
+impl Default for Turns {
+    fn default() -> Turns {
+        Turns { queue: BTreeSet::new(), front: Instant::ORIGIN + INPUT_LEAD }
+    }
+}
+
+impl Turns {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// The virtual time with this lead.
+    pub(super) fn ahead_by(&self, lead: Duration) -> Instant {
+        Instant::ORIGIN + self.front.since(Instant::ORIGIN + lead)
+    }
+
+    pub(super) fn push(&mut self, id: RunId, virtual_time: &mut Instant, lead: Duration) {
+        *virtual_time = self.ahead_by(lead).max(*virtual_time);
+        self.queue.insert((*virtual_time, id));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<RunId> {
+        let (virtual_time, id) = self.queue.pop_first()?;
+        self.front = self.front.max(virtual_time);
+        Some(id)
+    }
+}
