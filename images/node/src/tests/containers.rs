@@ -260,7 +260,7 @@ fn invalid_images_are_rejected_with_the_reason_and_leave_nothing() {
         (vec![b'#'; 3 * PART_BYTES], "WebAssembly"),
         (truncated, "truncated"),
         (program(""), "_start"),
-        (program("(func (result v128) (v128.const i64x2 0 0))"), "simd"),
+        (program("(func (drop (i32.atomic.load (i32.const 0))))"), "threads"),
     ] {
         let (status, text) = call(&mut world, "PUT", "/v1/images/a", &binary);
         assert!(status == 400 && text.contains(reason), "{status} {text}");

@@ -8,8 +8,8 @@ use base::limits::{
     WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
 };
 use sched::ResourceRequirement;
-use wasi::{Program, Rate, StartError};
-use wasm::{InstantiateError, PAGE_BYTES};
+use wasi::{Rate, StartError};
+use wasm::InstantiateError;
 
 /// The stack takes one part in so many of a replica's memory …
 const STACK_PART: u64 = 16;
@@ -37,19 +37,14 @@ pub(super) fn explain_stack(memory_bytes: u64) -> String {
     format!("it needs more than its {bytes} bytes of stack; {advice}")
 }
 
-/// Why a program does not start with these limits.
-pub(super) fn explain_start(error: StartError, program: &Program, limits: &wasm::Limits) -> String {
+/// Why a program does not start.
+pub(super) fn explain_start(error: StartError) -> String {
     match error {
-        StartError::Instance(InstantiateError::MemoryTooLarge) => {
-            let need = program.module().memory().map_or(0, |it| u64::from(it.min) * PAGE_BYTES);
-            let (limit, enough) = (limits.memory_bytes, need.div_ceil(RESERVED_FACTOR << 20));
-            format!(
-                "it reserves {need} bytes, and may reserve {limit}; {RAISE_MEMORY} to {enough}Mi"
-            )
+        StartError::Instance(InstantiateError::MemoryTooLarge { need, .. }) => {
+            format!("{error}; {RAISE_MEMORY} to {}Mi", need.div_ceil(RESERVED_FACTOR << 20))
         }
-        StartError::Instance(InstantiateError::TablesTooLarge) => {
-            let limit = u64::from(limits.table_elements);
-            format!("its tables need more than {limit} elements; {}", advice(limit == ELEMENTS_MAX))
+        StartError::Instance(InstantiateError::TablesTooLarge { need, .. }) => {
+            format!("{error}; {}", advice(need > ELEMENTS_MAX))
         }
         _ => error.to_string(),
     }

@@ -182,8 +182,7 @@ impl RunningReplicas {
             unix_nanos,
             limits,
         };
-        let process = Process::new(program.clone(), &config, seed, now)
-            .map_err(|error| limits::explain_start(error, &program, &limits.runtime))?;
+        let process = Process::new(program, &config, seed, now).map_err(limits::explain_start)?;
         let virtual_time = self.turns.ahead_by(TIMER_LEAD);
         self.add(RunningReplica { virtual_time, ..RunningReplica::new(assignment, process, now) });
         Ok(())

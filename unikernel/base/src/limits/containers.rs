@@ -1,7 +1,7 @@
 //! Limits of images on the disk, and of containers on a node.
 
 /// Maximum size of a blob: an image.
-pub const BLOB_MAX_BYTES: usize = 128 * 1_024 * 1_024;
+pub const BLOB_MAX_BYTES: usize = super::WASM_MODULE_MAX_BYTES;
 
 /// Maximum number of blobs on a node. A small partition holds fewer: one for each 128 KiB.
 pub const BLOBS_MAX: usize = 256;

@@ -1,7 +1,7 @@
 //! Limits of the WebAssembly runtime: what a module may contain, and the defaults for an instance.
 
 /// Maximum size of a module.
-pub const WASM_MODULE_MAX_BYTES: usize = 16 * 1_024 * 1_024;
+pub const WASM_MODULE_MAX_BYTES: usize = 128 * 1_024 * 1_024;
 
 /// Default for the heap memory of a translated module, including what is needed only during translation.
 pub const WASM_TRANSLATED_DEFAULT_BYTES: usize = 256 * 1_024 * 1_024;

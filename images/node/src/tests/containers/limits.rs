@@ -29,11 +29,11 @@ fn only_written_memory_counts_and_each_limit_names_its_option() {
             &format!("{top} {fill} (loop br 0)"),
             "its 1048576 bytes of memory, at least 1",
         ),
-        (1, "(memory 4097)", "", "it reserves 268500992 bytes, and may reserve 268435456"),
+        (1, "(memory 4097)", "", "268500992 bytes of memory, and the limit is 268435456"),
         (2, "(memory 4097)", "", DONE),
         (1, "(memory 65536)", "", "(resources.memory_bytes) to 16Mi"),
         (1, "(memory 1) (table 131072 funcref)", "", DONE),
-        (1, "(memory 1) (table 131073 funcref)", "", "more than 131072 elements"),
+        (1, "(memory 1) (table 131073 funcref)", "", "131073 elements, and the limit is 131072"),
         (1, "(memory 1)", "(call $start)", "more than its 65536 bytes of stack"),
     ] {
         let log = outcome(&mut world, mib << 20, fields, body);
@@ -41,5 +41,5 @@ fn only_written_memory_counts_and_each_limit_names_its_option() {
         assert_eq!(log.contains("raise --memory"), expected != DONE, "{log}");
     }
     let log = outcome(&mut world, 4 << 20, "(memory 1) (table 9000000 funcref)", "");
-    assert!(log.contains("more than 262144 elements; no option raises that"), "{log}");
+    assert!(log.contains("the limit is 262144; no option raises that"), "{log}");
 }
