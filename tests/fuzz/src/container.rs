@@ -16,8 +16,27 @@ const SUBSCRIPTIONS: u64 = 512;
 const PATHS: u64 = 1_024;
 const DATA: u64 = 3_072;
 
-const NAMES: [&str; 12] =
-    ["f", "g", "d", "d/f", "d/e", "d/e/", "e/../f", ".", "kv", "kv/a", "kv/b", "net/a"];
+const NAMES: [&str; 16] = [
+    "f",
+    "g",
+    "d",
+    "d/f",
+    "d/e",
+    "d/e/",
+    "e/../f",
+    ".",
+    "kv",
+    "kv/a",
+    "kv/b",
+    "net/a",
+    "g/f",
+    "tmp",
+    "dev/zero",
+    "dev/random",
+];
+
+/// So many of them are for `SHAPES`.
+const PLAIN_NAMES: u8 = 12;
 
 /// Calls, and a letter for each argument: descriptor, root, path, vectors, subscriptions, buffer, result,
 /// flags, size, or a digit. Any argument may be replaced, and other functions get random ones.
@@ -46,6 +65,20 @@ const SHAPES: &[(&str, &str)] = &[
     ("sock_shutdown", "df"),
     ("poll_oneoff", "ub2r"),
     ("random_get", "bf"),
+];
+
+/// Calls on links, devices, times and rights, with `P` for any name. They have their own table, since the
+/// seeds depend on the length of the other.
+const LINK_SHAPES: &[(&str, &str)] = &[
+    ("path_link", "ofPoP"),
+    ("path_symlink", "PoP"),
+    ("path_open", "o1P0W00r"),
+    ("path_readlink", "oPbsr"),
+    ("path_rename", "oPoP"),
+    ("path_unlink_file", "oP"),
+    ("path_filestat_set_times", "ofPssf"),
+    ("fd_allocate", "dss"),
+    ("fd_fdstat_set_rights", "dWs"),
 ];
 
 pub(crate) fn limits() -> Limits {
@@ -160,6 +193,7 @@ impl Container {
     fn begin_call(&mut self, input: &mut Input<'_>) {
         let (name, shape) = match input.u8() {
             choice @ ..46 => (testing::functions().nth(choice.into()).unwrap().0, "dbffrsfr"),
+            choice @ 201..246 => LINK_SHAPES[usize::from(choice) % LINK_SHAPES.len()],
             choice => SHAPES[usize::from(choice) % SHAPES.len()],
         };
         let mut arguments = Vec::new();
@@ -184,8 +218,9 @@ impl Container {
         let argument = match letter {
             b'd' => descriptor(input),
             b'o' => 4,
-            b'p' => {
-                let offset = usize::from(input.below(NAMES.len() as u8));
+            b'p' | b'P' => {
+                let count = if letter == b'p' { PLAIN_NAMES } else { NAMES.len() as u8 };
+                let offset = usize::from(input.below(count));
                 arguments.push(PATHS + 16 * offset as u64);
                 NAMES[offset].len() as u64
             }

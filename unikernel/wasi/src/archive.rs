@@ -74,7 +74,7 @@ impl<'a> Archive<'a> {
         file
     }
 
-    /// The digest of the complete state, as [`Process::digest`] returns it.
+    /// The digest of the complete state, as [`Process::digest`] returns it in the release that wrote it.
     pub fn digest(&self) -> Digest {
         self.digest
     }

@@ -6,9 +6,10 @@ use base::limits::{KEY_MAX_BYTES, WASI_LISTENERS_MAX, WASI_VALUES_MAX_BYTES};
 use wasm::SnapshotError::Damaged;
 
 use crate::errno::{Errno, require};
-use crate::files::{Files, Inode, ROOT, is_key};
+use crate::files::{Files, Inode, Kind, ROOT, is_key};
 use crate::heap::{self, OutOfMemory};
 use crate::record::{self, Loader, Saver, check};
+use crate::rights::{self, Rights};
 use crate::streams::StreamId;
 
 /// Bits of [`Descriptor::flags`]. The other three ask for synchronous writes, which all writes are.
@@ -20,8 +21,10 @@ pub(crate) struct Descriptor {
     pub(crate) target: Target,
     pub(crate) offset: u64,
     pub(crate) flags: u8,
-    pub(crate) can_read: bool,
-    pub(crate) can_write: bool,
+    /// It also has those that do not apply to its type, so that such calls fail as in POSIX.
+    pub(crate) rights: Rights,
+    /// The most that a descriptor gets which is opened or accepted through it.
+    pub(crate) inheritable: Rights,
 }
 
 pub(crate) enum Target {
@@ -31,6 +34,7 @@ pub(crate) enum Target {
     Listener(u8),
     Stream(StreamId),
     File(Inode),
+    Device(Inode),
     Directory {
         inode: Inode,
         is_preopened: bool,
@@ -57,16 +61,39 @@ pub(crate) enum Truncation {
 }
 
 impl Descriptor {
-    /// For reading and writing.
-    pub(crate) fn new(target: Target, flags: u8) -> Descriptor {
-        Descriptor { target, offset: 0, flags, can_read: true, can_write: true }
+    /// With all that it inherits, except the rights that are `unwanted`.
+    pub(crate) fn new(
+        target: Target,
+        flags: u8,
+        inheritable: Rights,
+        unwanted: Rights,
+    ) -> Descriptor {
+        Descriptor { target, offset: 0, flags, rights: inheritable & !unwanted, inheritable }
+    }
+
+    pub(crate) fn may(&self, rights: Rights) -> bool {
+        self.rights & rights == rights
     }
 
     pub(crate) fn inode(&self) -> Option<Inode> {
         match self.target {
-            Target::File(inode) | Target::Directory { inode, .. } => Some(inode),
+            Target::File(inode) | Target::Device(inode) | Target::Directory { inode, .. } => {
+                Some(inode)
+            }
             _ => None,
         }
+    }
+
+    fn load(l: &mut Loader<'_>, room: &mut usize) -> record::Result<Descriptor> {
+        let (target, offset, flags) = (Target::load(l, room)?, l.number(), l.tag());
+        let (rights, inheritable) = if l.is_version_2 {
+            let mut unless_flag = |right| if l.flag() { 0 } else { right };
+            (rights::ALL & !unless_flag(rights::READ) & !unless_flag(rights::WRITE), rights::ALL)
+        } else {
+            let mut next = || l.count(rights::ALL as usize, "rights") as Rights;
+            (next(), next())
+        };
+        Ok(Descriptor { target, offset, flags, rights, inheritable })
     }
 
     fn key(&self) -> Option<&OpenKey> {
@@ -91,12 +118,8 @@ impl Descriptors {
                 _ if fd < listeners + 3 => Target::Listener(fd as u8 - 3),
                 _ => Target::Directory { inode: ROOT, is_preopened: true },
             };
-            let is_log = matches!(target, Target::Log);
-            slots.push(Some(Descriptor {
-                can_read: !is_log,
-                can_write: is_log,
-                ..Descriptor::new(target, 0)
-            }));
+            let unwanted = if matches!(target, Target::Log) { rights::READ } else { rights::WRITE };
+            slots.push(Some(Descriptor::new(target, 0, rights::ALL, unwanted)));
         }
         Ok(Descriptors { slots, slots_max })
     }
@@ -170,24 +193,19 @@ impl Descriptors {
                 Target::Key(open) => {
                     s.tag(6).bytes(&open.key).bytes(&open.value).tag(open.truncation as u8)
                 }
+                Target::Device(inode) => s.tag(7).number(*inode),
             };
-            s.number(it.offset).tag(it.flags).flag(it.can_read).flag(it.can_write);
+            s.number(it.offset)
+                .tag(it.flags)
+                .number(it.rights.into())
+                .number(it.inheritable.into());
         }
     }
 
     pub(crate) fn load(l: &mut Loader<'_>, slots_max: usize) -> record::Result<Descriptors> {
         let (mut slots, mut room) = (Vec::new(), WASI_VALUES_MAX_BYTES);
         for _ in 0..l.count(slots_max, "descriptors") {
-            let slot = match l.flag() {
-                true => Some(Descriptor {
-                    target: Target::load(l, &mut room)?,
-                    offset: l.number(),
-                    flags: l.tag(),
-                    can_read: l.flag(),
-                    can_write: l.flag(),
-                }),
-                false => None,
-            };
+            let slot = if l.flag() { Some(Descriptor::load(l, &mut room)?) } else { None };
             heap::push(&mut slots, slot)?;
         }
         Ok(Descriptors { slots, slots_max })
@@ -196,8 +214,9 @@ impl Descriptors {
     pub(crate) fn check(&self, files: &Files) -> record::Result<()> {
         for descriptor in self.iter() {
             let is_valid = match &descriptor.target {
-                Target::File(inode) => files.exists(*inode) && !files.metadata(*inode).is_directory,
-                Target::Directory { inode, .. } => files.metadata(*inode).is_directory,
+                Target::File(inode) => files.is_a(*inode, Kind::File),
+                Target::Device(inode) => files.is_a(*inode, Kind::CharacterDevice),
+                Target::Directory { inode, .. } => files.is_a(*inode, Kind::Directory),
                 Target::Key(open) => {
                     is_key(&open.key)
                         && (open.truncation == Truncation::Done || open.value.is_empty())
@@ -228,6 +247,7 @@ impl Target {
                 let truncation = *truncations.get(usize::from(l.tag())).ok_or(Damaged)?;
                 Target::Key(OpenKey { key, value, truncation })
             }
+            7 => Target::Device(l.number()),
             _ => return Err(Damaged),
         })
     }

@@ -15,6 +15,7 @@ pub(crate) enum Errno {
     Inval = 28,
     Io = 29,
     IsDir = 31,
+    Loop = 32,
     Mfile = 33,
     NameTooLong = 37,
     NetDown = 38,
@@ -27,10 +28,12 @@ pub(crate) enum Errno {
     NotDir = 54,
     NotEmpty = 55,
     NotSock = 57,
+    NotSup = 58,
     Perm = 63,
     Pipe = 64,
     Spipe = 70,
     Xdev = 75,
+    NotCapable = 76,
 }
 
 /// Fails with `errno` unless the condition holds.

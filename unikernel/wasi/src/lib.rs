@@ -28,6 +28,7 @@ mod process;
 mod program;
 mod random;
 mod record;
+mod rights;
 mod snapshot;
 mod store;
 mod streams;

@@ -93,7 +93,7 @@ impl Process {
         config.check()?;
         let instance = Instance::new(program.module().clone(), config.limits.runtime);
         let instance = instance.map_err(StartError::Instance)?;
-        let system = System::new(program.clone(), config, seed, now)?;
+        let system = System::new(&program, config, seed, now)?;
         Ok(Process { program, instance, phase: Phase::Initializing, system })
     }
 

@@ -31,14 +31,15 @@ pub enum ProgramError {
     )]
     NoStart,
     /// It exports no memory named `memory`.
-    #[error("the module exports no memory named 'memory'")]
+    #[error("the module exports no memory named 'memory': link it with --export-memory")]
     NoMemory,
     /// It imports something that is not a function of WASI preview 1.
     #[error(
-        "the module imports '{}' from '{}', but only the functions of {INTERFACE} exist",
+        "the module imports '{}' from '{}', but only the functions of {INTERFACE} exist: {}",
         // The module chooses the names, and they end up on terminals.
         name.escape_debug(),
-        module.escape_debug()
+        module.escape_debug(),
+        remedy(module, name)
     )]
     UnknownImport {
         /// The first part of its name.
@@ -47,11 +48,38 @@ pub enum ProgramError {
         name: String,
     },
     /// It imports this function with another type.
-    #[error("the module imports '{0}' with a wrong type")]
+    #[error("the module imports '{0}' with a wrong type: declare it as WASI preview 1 does")]
     WrongSignature(&'static str),
     /// Its files are malformed.
     #[error(transparent)]
     Files(ImageError),
+}
+
+/// What to do about an unknown import, whose name often shows for what the module was built.
+fn remedy(module: &str, name: &str) -> &'static str {
+    let is_emscripten = ["emscripten_", "_emscripten_", "__syscall_", "invoke_", "_abort_js"]
+        .iter()
+        .any(|prefix| name.starts_with(prefix));
+    match (module, name) {
+        ("go" | "gojs", _) => "build it with GOOS=wasip1 (Go 1.21 or later) instead of GOOS=js",
+        // That is all that the optimiser leaves of the name.
+        _ if is_emscripten || module == "a" => {
+            "it needs Emscripten's JavaScript; build it with wasi-sdk, or with -sSTANDALONE_WASM"
+        }
+        _ if name.starts_with("__wb") => "build it for wasm32-wasip1, without wasm-bindgen",
+        ("rb-js-abi-host" | "canonical_abi", _) => "use a build that needs no JavaScript host",
+        ("env", "abort" | "seed" | "console.log") => {
+            "build it for wasm32-wasip1; AssemblyScript needs @assemblyscript/wasi-shim"
+        }
+        ("env", "memory") | ("wasi", "thread-spawn") => {
+            "build it without threads and --import-memory"
+        }
+        (INTERFACE, _) if name.starts_with("sock_") => "accept on descriptor 3, and open /net/NAME",
+        _ if module.starts_with("wasi:") => {
+            "make a component of it with 'wasm-tools component new'"
+        }
+        _ => "build it for wasm32-wasip1, and link all libraries that it uses",
+    }
 }
 
 impl Program {

@@ -72,11 +72,13 @@ impl Saver {
 pub(crate) struct Loader<'a> {
     reader: Reader<'a>,
     failure: Option<SnapshotError>,
+    /// Release 0.2.0 wrote it: without links, devices, most rights and times, and the awaited listeners.
+    pub(crate) is_version_2: bool,
 }
 
 impl<'a> Loader<'a> {
     pub(crate) fn new(record: &'a [u8]) -> Loader<'a> {
-        Loader { reader: Reader::new(record), failure: None }
+        Loader { reader: Reader::new(record), failure: None, is_version_2: false }
     }
 
     /// The first failure. It takes precedence over any error that is due to the zeros after it.

@@ -129,7 +129,9 @@ impl Restorer {
         let (contents, digest) = record.split_last_chunk().ok_or(Damaged)?;
         let mut loader = Loader::new(contents.strip_prefix(MAGIC).ok_or(Damaged)?);
         let l = &mut loader;
-        if l.number() != FORMAT_VERSION {
+        let version = l.number();
+        l.is_version_2 = version == 2;
+        if version != FORMAT_VERSION && !l.is_version_2 {
             return l.outcome().and(Err(OtherVersion));
         }
         let instance = instance.finish(l.slice(usize::MAX, "the record"))?;
@@ -139,7 +141,7 @@ impl Restorer {
             2 => Phase::Exiting(l.number().try_into().map_err(|_| Damaged)?),
             _ => return Err(Damaged),
         };
-        let files = Files::new(program.clone(), limits.inodes, blocks);
+        let files = Files::new(program.image.clone(), limits.inodes, blocks);
         let system = System::load(l, files, &limits, now);
         l.outcome()?;
         let system = system?;

@@ -1,6 +1,5 @@
 //! Everything of a process that lies outside its instance.
 
-use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::Instant;
@@ -52,7 +51,7 @@ pub(crate) struct Call {
 
 impl System {
     pub(crate) fn new(
-        program: Rc<Program>,
+        program: &Program,
         config: &Config<'_>,
         seed: [u8; 32],
         now: Instant,
@@ -70,7 +69,7 @@ impl System {
             descriptors: Descriptors::new(config.listeners, limits.descriptors)?,
             streams: Streams::new(config.listeners, limits),
             store: Store::default(),
-            files: Files::new(program, limits.inodes, Blocks::new(limits.file_bytes)),
+            files: Files::new(program.image.clone(), limits.inodes, Blocks::new(limits.file_bytes)),
         })
     }
 
@@ -97,7 +96,9 @@ impl System {
         match descriptor.target {
             Target::Listener(listener) => self.streams.close_listener(listener),
             Target::Stream(id) => self.streams.release(id, resets),
-            Target::File(inode) | Target::Directory { inode, .. } => self.release_inode(inode),
+            Target::File(inode) | Target::Device(inode) | Target::Directory { inode, .. } => {
+                self.release_inode(inode)
+            }
             Target::Nothing | Target::Log | Target::Key(_) => {}
         }
     }

@@ -142,3 +142,8 @@ pub fn seed(process: &Process) -> [u8; 32] {
 pub fn time_at_age(process: &Process, age: base::Duration) -> Instant {
     process.system.clock.after(age.as_nanos() - process.system.clock.monotonic)
 }
+
+/// Sets the times of all files to 0, to compare processes that have run at different times.
+pub fn clear_file_times(process: &mut Process) {
+    process.system.files.clear_times();
+}

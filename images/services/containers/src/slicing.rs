@@ -116,6 +116,7 @@ impl FinalState {
             from = offset + bytes.len() as u64;
         }
         process.handle_calendar(0, then);
+        wasi::testing::clear_file_times(&mut process);
         FinalState {
             status: process.status(),
             fuel: process.fuel_used(),

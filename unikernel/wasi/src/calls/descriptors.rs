@@ -1,15 +1,11 @@
 //! Calls that inspect, move, accept and close descriptors.
 
-use super::{Arguments, Context, Halt, Kind, Outcome};
+use super::{Arguments, Context, Halt, Outcome};
 use crate::descriptors::{ALL_FLAGS, Descriptor, NONBLOCK, Target};
 use crate::errno::{Errno, require};
+use crate::files::Kind;
+use crate::rights::{self, Rights};
 use crate::streams::StreamId;
-
-/// Rights. Only these two are enforced; the C library reads the other two to recognise a terminal.
-pub(super) const READ: u64 = 1 << 1;
-pub(super) const WRITE: u64 = 1 << 6;
-const SEEK_AND_TELL: u64 = 1 << 2 | 1 << 5;
-const ALL_RIGHTS: u64 = (1 << 30) - 1;
 
 const FROM_START: u64 = 0;
 const FROM_CURRENT: u64 = 1;
@@ -24,10 +20,20 @@ pub(super) fn flags_from(bits: u64) -> Result<u8, Errno> {
 impl Target {
     pub(super) fn kind(&self) -> Kind {
         match self {
-            Target::Nothing | Target::Log => Kind::CharacterDevice,
+            Target::Nothing | Target::Log | Target::Device(_) => Kind::CharacterDevice,
             Target::Listener(_) | Target::Stream(_) => Kind::Socket,
             Target::File(_) | Target::Key(_) => Kind::File,
             Target::Directory { .. } => Kind::Directory,
+        }
+    }
+
+    fn applicable_rights(&self) -> Rights {
+        match self {
+            Target::Nothing | Target::Log => rights::OF_TERMINAL,
+            Target::Listener(_) => rights::OF_SOCKET | rights::OF_DIRECTORY,
+            Target::Stream(_) => rights::OF_SOCKET,
+            Target::File(_) | Target::Device(_) | Target::Key(_) => rights::OF_FILE,
+            Target::Directory { .. } => rights::OF_DIRECTORY,
         }
     }
 }
@@ -44,14 +50,26 @@ impl Context<'_> {
         outcome
     }
 
-    /// The size of a file or key. Nothing else has positions.
+    /// The size of a file, device or key. Nothing else has positions.
     pub(super) fn size(&self, fd: u64) -> Result<u64, Errno> {
         match &self.system.descriptors.get(fd)?.target {
             Target::File(inode) => Ok(self.system.files.metadata(*inode).size),
+            Target::Device(_) => Ok(0),
             Target::Key(open) => Ok(open.value.len() as u64),
             Target::Directory { .. } => Err(Errno::Badf),
             _ => Err(Errno::Spipe),
         }
+    }
+
+    /// Go makes its standard descriptors non-blocking, and then looks for directories. Its `net.FileListener`
+    /// does not do that for a listener, whose `accept` would then stop all goroutines.
+    fn adapt_listener_to_go(&mut self, fd: u64, listener: u8) -> Result<(), Errno> {
+        let descriptors = &mut self.system.descriptors;
+        let never_blocks = |fd| descriptors.get(fd).is_ok_and(|it| it.flags & NONBLOCK != 0);
+        if (0..3).all(never_blocks) && !self.system.streams.has_waited_on(listener.into()) {
+            descriptors.get_mut(fd)?.flags |= NONBLOCK;
+        }
+        Ok(())
     }
 
     pub(super) fn stream(&self, fd: u64) -> Result<StreamId, Errno> {
@@ -97,13 +115,22 @@ pub(super) fn fd_fdstat_get(
     [fd, result, ..]: Arguments,
 ) -> Outcome<u64> {
     let descriptor = context.system.descriptors.get(fd)?;
-    let kind = descriptor.target.kind();
-    let unless = |has_it: bool, right: u64| if has_it { 0 } else { right };
-    let missing = unless(descriptor.can_read, READ)
-        | unless(descriptor.can_write, WRITE)
-        | unless(kind == Kind::File, SEEK_AND_TELL);
-    let head = kind as u64 | u64::from(descriptor.flags) << 16;
-    context.write_words(result, &[head, ALL_RIGHTS & !missing, ALL_RIGHTS]).map(|()| 0)
+    let head = descriptor.target.kind() as u64 | u64::from(descriptor.flags) << 16;
+    let rights = descriptor.rights & descriptor.target.applicable_rights();
+    context.write_words(result, &[head, rights.into(), descriptor.inheritable.into()]).map(|()| 0)
+}
+
+pub(super) fn fd_fdstat_set_rights(
+    context: &mut Context<'_>,
+    [fd, rights, inheritable, ..]: Arguments,
+) -> Outcome<u64> {
+    let descriptor = context.system.descriptors.get_mut(fd)?;
+    let applicable = descriptor.target.applicable_rights();
+    require(rights & !u64::from(descriptor.rights & applicable) == 0, Errno::NotCapable)?;
+    require(inheritable & !u64::from(descriptor.inheritable) == 0, Errno::NotCapable)?;
+    descriptor.rights &= rights as Rights | !applicable;
+    descriptor.inheritable = inheritable as Rights;
+    Ok(0)
 }
 
 pub(super) fn fd_fdstat_set_flags(
@@ -120,7 +147,10 @@ pub(super) fn fd_prestat_get(context: &mut Context<'_>, [fd, ..]: Arguments) -> 
     match context.system.descriptors.get(fd)?.target {
         Target::Directory { is_preopened: true, .. } => Ok(1 << 32),
         // The C library skips unknown tags, but stops looking for directories at the first `EBADF`.
-        Target::Listener(_) => Ok(1),
+        Target::Listener(listener) => {
+            context.adapt_listener_to_go(fd, listener)?;
+            Ok(1)
+        }
         _ => Err(Errno::Badf.into()),
     }
 }
@@ -130,6 +160,10 @@ pub(super) fn fd_prestat_dir_name(
     [fd, buffer, length, ..]: Arguments,
 ) -> Outcome<u64> {
     let target = &context.system.descriptors.get(fd)?.target;
+    // Zig ignores the tag, and panics unless it gets a name. This one is empty.
+    if let Target::Listener(_) = target {
+        return Ok(0);
+    }
     require(matches!(target, Target::Directory { is_preopened: true, .. }), Errno::Badf)?;
     require(length > 0, Errno::NameTooLong)?;
     context.write(buffer, b"/").map(|()| 0)
@@ -141,6 +175,8 @@ pub(super) fn fd_seek(
 ) -> Outcome<u64> {
     let size = context.size(fd)?;
     let descriptor = context.system.descriptors.get_mut(fd)?;
+    let only_tells = (delta, whence) == (0, FROM_CURRENT) && descriptor.may(rights::TELL);
+    require(only_tells || descriptor.may(rights::SEEK), Errno::NotCapable)?;
     let origin = match whence {
         FROM_START => 0,
         FROM_CURRENT => descriptor.offset,
@@ -153,8 +189,7 @@ pub(super) fn fd_seek(
 }
 
 pub(super) fn fd_tell(context: &mut Context<'_>, [fd, ..]: Arguments) -> Outcome<u64> {
-    context.size(fd)?;
-    Ok(context.system.descriptors.get(fd)?.offset)
+    fd_seek(context, [fd, 0, FROM_CURRENT, 0, 0, 0, 0, 0, 0])
 }
 
 pub(super) fn sock_accept(context: &mut Context<'_>, [fd, flags, ..]: Arguments) -> Outcome<u64> {
@@ -166,10 +201,14 @@ pub(super) fn sock_accept(context: &mut Context<'_>, [fd, flags, ..]: Arguments)
         _ => return Err(Errno::NotSock.into()),
     };
     let if_empty = if descriptor.flags & NONBLOCK == 0 { Halt::Block } else { Errno::Again.into() };
+    let inherited = descriptor.inheritable;
     let (flags, accepted) = (flags_from(flags)?, context.system.descriptors.vacancy()?);
     context.system.streams.note_waiting(listener);
     let id = context.system.streams.accept(listener).ok_or(if_empty)?;
-    context.system.descriptors.put(accepted, Descriptor::new(Target::Stream(id), flags));
+    context
+        .system
+        .descriptors
+        .put(accepted, Descriptor::new(Target::Stream(id), flags, inherited, 0));
     Ok(accepted)
 }
 

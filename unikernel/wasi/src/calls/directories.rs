@@ -6,8 +6,8 @@
 use alloc::vec::Vec;
 
 use super::metadata::inode_of_key;
-use super::{Arguments, Context, Halt, Kind, Outcome, SEARCH_FUEL};
-use crate::files::{Inode, KV};
+use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
+use crate::files::{Inode, KV, Kind, Metadata};
 use crate::heap;
 use crate::store::{Operation, Page};
 
@@ -49,6 +49,7 @@ impl Context<'_> {
         if directory == KV && cookie == 0 {
             self.system.store.page = Page::default();
         }
+        self.system.files.note_access(directory, self.system.clock.calendar());
         let files = &self.system.files;
         let (next_cookie, inode, name) = match cookie {
             0 => (1, directory, &b"."[..]),
@@ -59,7 +60,8 @@ impl Context<'_> {
                 None => return Ok(None),
             },
         };
-        Ok(Some(Entry { next_cookie, inode, kind: self.kind_of(inode), name: heap::copy(name)? }))
+        let Metadata { target, kind, .. } = files.metadata(inode);
+        Ok(Some(Entry { next_cookie, inode: target, kind, name: heap::copy(name)? }))
     }
 
     /// A process keeps one page, so going back starts the listing again.

@@ -11,6 +11,9 @@ pub(super) const MONOTONIC: u64 = 1;
 const PROCESS_TIME: u64 = 2;
 const THREAD_TIME: u64 = 3;
 
+/// What the monotonic clock shows at first. Go takes 0 for a broken clock, and gives up.
+pub(super) const MONOTONIC_START: u64 = 1;
+
 /// Fuel for one block of SHA-256.
 const HASH_FUEL: usize = 256;
 
@@ -41,6 +44,13 @@ pub(super) fn environ_get(
 }
 
 impl Context<'_> {
+    /// Up to `count` bytes: as many as one step may draw.
+    pub(super) fn random_bytes(&mut self, count: usize) -> Outcome<Vec<u8>> {
+        self.charge(HASH_FUEL);
+        let bytes = self.system.random.next();
+        Ok(heap::copy(&bytes[..bytes.len().min(count)])?)
+    }
+
     /// Writes the size of the strings, and returns their number.
     fn write_sizes(&mut self, strings: &[u8], size: u64) -> Outcome<u64> {
         self.charge(strings.len());
@@ -70,7 +80,7 @@ pub(super) fn clock_res_get(context: &mut Context<'_>, arguments: Arguments) -> 
 pub(super) fn clock_time_get(context: &mut Context<'_>, [clock, ..]: Arguments) -> Outcome<u64> {
     match clock {
         REALTIME => Ok(context.system.clock.calendar()),
-        MONOTONIC => Ok(context.system.clock.monotonic),
+        MONOTONIC => Ok(context.system.clock.monotonic.saturating_add(MONOTONIC_START)),
         PROCESS_TIME | THREAD_TIME => Ok(context.fuel_used),
         _ => Err(Errno::Inval.into()),
     }
@@ -82,10 +92,8 @@ pub(super) fn random_get(
 ) -> Outcome<u64> {
     context.check(buffer, length)?;
     let done = context.system.call.progress.min(length);
-    let bytes = context.system.random.next();
-    let bytes = &bytes[..bytes.len().min((length - done) as usize)];
-    context.charge(HASH_FUEL);
-    context.write(buffer + done, bytes)?;
+    let bytes = context.random_bytes((length - done) as usize)?;
+    context.write(buffer + done, &bytes)?;
     context.system.call.progress = done + bytes.len() as u64;
     if context.system.call.progress < length { Err(Halt::Continue) } else { Ok(0) }
 }

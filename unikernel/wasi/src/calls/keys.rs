@@ -36,6 +36,7 @@ impl Context<'_> {
 
     pub(super) fn open_key(&mut self, key: &[u8], how: Opening) -> Outcome<Target> {
         require(!how.wants_directory, Errno::NotDir)?;
+        require(how.writes || !how.truncates, Errno::Inval)?;
         let mut open =
             OpenKey { key: heap::copy(key)?, value: Vec::new(), truncation: Truncation::Done };
         // The progress is 1 once the key is known to exist.

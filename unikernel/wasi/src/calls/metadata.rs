@@ -1,9 +1,11 @@
-//! Calls that read and change sizes and times. A file has one time, that of its last modification.
+//! Calls that read and change sizes and times.
 
-use super::{Arguments, Context, Kind, Outcome};
+use super::paths::follow_from;
+use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
 use crate::descriptors::Target;
 use crate::errno::{Errno, require};
-use crate::files::{Inode, Location};
+use crate::files::{Inode, Kind, Location, Metadata, Times};
+use crate::rights;
 use crate::store::Operation;
 
 /// Flags of the calls that set times.
@@ -18,15 +20,10 @@ pub(super) fn inode_of_key(key: &[u8]) -> Inode {
 }
 
 impl Context<'_> {
-    pub(super) fn kind_of(&self, inode: Inode) -> Kind {
-        if self.system.files.metadata(inode).is_directory { Kind::Directory } else { Kind::File }
-    }
-
     fn describe_inode(&mut self, result: u64, inode: Inode) -> Outcome<u64> {
-        let metadata = self.system.files.metadata(inode);
-        let (links, size, time) =
-            (u64::from(!metadata.is_removed()), metadata.size, metadata.modified);
-        let words = [1, inode, self.kind_of(inode) as u64, links, size, time, time, time];
+        let Metadata { kind, links, size, .. } = self.system.files.metadata(inode);
+        let Times { accessed, modified, changed } = self.system.files.times(inode);
+        let words = [1, inode, kind as u64, links.into(), size, accessed, modified, changed];
         self.write_words(result, &words).map(|()| 0)
     }
 
@@ -34,13 +31,16 @@ impl Context<'_> {
         self.write_words(result, &[0, inode, kind as u64, 1, size as u64, 0, 0, 0]).map(|()| 0)
     }
 
-    fn set_times(&mut self, inode: Inode, modified: u64, flags: u64) -> Outcome<u64> {
+    fn set_times(&mut self, inode: Inode, [accessed, modified, flags]: [u64; 3]) -> Outcome<u64> {
         let has_both = |both: u64| flags & both == both;
         let is_ambiguous = has_both(ACCESSED | ACCESSED_NOW) || has_both(MODIFIED | MODIFIED_NOW);
         require(flags < 16 && !is_ambiguous, Errno::Inval)?;
-        if flags & (MODIFIED | MODIFIED_NOW) != 0 {
-            let time = if flags & MODIFIED != 0 { modified } else { self.system.clock.calendar() };
-            self.system.files.set_modified(inode, time)?;
+        if flags != 0 {
+            let (now, times) = (self.system.clock.calendar(), self.system.files.times_mut(inode)?);
+            // Two bits for each time choose: as it is, as given, or now.
+            times.accessed = [times.accessed, accessed, now][(flags % MODIFIED) as usize];
+            times.modified = [times.modified, modified, now][(flags / MODIFIED) as usize];
+            times.changed = now;
         }
         Ok(0)
     }
@@ -51,7 +51,7 @@ pub(super) fn fd_filestat_get(
     [fd, result, ..]: Arguments,
 ) -> Outcome<u64> {
     match context.system.descriptors.get(fd)?.target {
-        Target::File(inode) | Target::Directory { inode, .. } => {
+        Target::File(inode) | Target::Device(inode) | Target::Directory { inode, .. } => {
             context.describe_inode(result, inode)
         }
         Target::Key(ref open) => {
@@ -65,10 +65,10 @@ pub(super) fn fd_filestat_get(
 
 pub(super) fn path_filestat_get(
     context: &mut Context<'_>,
-    [fd, _, path, length, result, ..]: Arguments,
+    [fd, lookup, path, length, result, ..]: Arguments,
 ) -> Outcome<u64> {
-    let path = context.path(path, length)?;
-    match context.resolve(fd, &path)? {
+    let mut path = context.path(path, length)?;
+    match context.resolve(fd, &mut path, follow_from(lookup))? {
         Location::Found { inode, .. } => context.describe_inode(result, inode),
         Location::Free { .. } => Err(Errno::NoEnt.into()),
         Location::Key(key) => {
@@ -85,7 +85,7 @@ pub(super) fn fd_filestat_set_size(
 ) -> Outcome<u64> {
     context.charge_tables();
     let descriptor = context.system.descriptors.get(fd)?;
-    require(descriptor.can_write, Errno::Badf)?;
+    require(descriptor.may(rights::WRITE), Errno::Badf)?;
     match descriptor.target {
         Target::File(inode) => {
             context.system.files.resize(inode, size, context.system.clock.calendar())?
@@ -96,22 +96,40 @@ pub(super) fn fd_filestat_set_size(
     Ok(0)
 }
 
+/// Takes the blocks, one in each step, so that writing to the range cannot fail later.
+pub(super) fn fd_allocate(
+    context: &mut Context<'_>,
+    [fd, offset, length, ..]: Arguments,
+) -> Outcome<u64> {
+    context.charge(2 * SEARCH_FUEL);
+    context.size(fd)?;
+    let system = &mut *context.system;
+    let descriptor = system.descriptors.get(fd)?;
+    require(descriptor.may(rights::WRITE), Errno::Badf)?;
+    require(offset as i64 >= 0 && length as i64 > 0, Errno::Inval)?;
+    let Target::File(inode) = descriptor.target else { return Err(Errno::NotSup.into()) };
+    let (start, end) = (offset + system.call.progress.min(length - 1), offset + length);
+    let reached = system.files.allocate(inode, start, end, system.clock.calendar())?;
+    system.call.progress = reached - offset;
+    if reached < end { Err(Halt::Continue) } else { Ok(0) }
+}
+
 pub(super) fn fd_filestat_set_times(
     context: &mut Context<'_>,
-    [fd, _, modified, flags, ..]: Arguments,
+    [fd, accessed, modified, flags, ..]: Arguments,
 ) -> Outcome<u64> {
     context.charge_tables();
     let inode = context.system.descriptors.get(fd)?.inode().ok_or(Errno::Perm)?;
-    context.set_times(inode, modified, flags)
+    context.set_times(inode, [accessed, modified, flags])
 }
 
 pub(super) fn path_filestat_set_times(
     context: &mut Context<'_>,
-    [fd, _, path, length, _, modified, flags, ..]: Arguments,
+    [fd, lookup, path, length, accessed, modified, flags, ..]: Arguments,
 ) -> Outcome<u64> {
-    let path = context.path(path, length)?;
-    match context.resolve(fd, &path)? {
-        Location::Found { inode, .. } => context.set_times(inode, modified, flags),
+    let mut path = context.path(path, length)?;
+    match context.resolve(fd, &mut path, follow_from(lookup))? {
+        Location::Found { inode, .. } => context.set_times(inode, [accessed, modified, flags]),
         Location::Free { .. } => Err(Errno::NoEnt.into()),
         Location::Key(_) | Location::Service(_) => Err(Errno::Perm.into()),
     }

@@ -8,6 +8,7 @@ mod directories;
 mod environment;
 mod keys;
 mod metadata;
+mod names;
 mod paths;
 mod poll;
 mod table;
@@ -20,6 +21,7 @@ use wasm::{CHUNK_BYTES, Memory, Trap};
 
 use crate::errno::{Errno, require};
 use crate::heap::{self, OutOfMemory};
+use crate::rights::Rights;
 use crate::system::{Call, System};
 
 /// Fuel for entering a call.
@@ -51,15 +53,6 @@ pub(crate) enum Halt {
 }
 
 type Outcome<T> = Result<T, Halt>;
-
-/// The types of files.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    CharacterDevice = 2,
-    Directory = 3,
-    File = 4,
-    Socket = 6,
-}
 
 /// One step of a call.
 pub(crate) struct Context<'a> {
@@ -117,8 +110,15 @@ impl<'a> Context<'a> {
                 first.get_or_insert((address, usize::from(letter - b'0')));
             }
         }
+        if function.rights != 0 {
+            self.permit(arguments[0], function.rights)?;
+        }
         let result = (function.body)(self, arguments)?.to_le_bytes();
         first.map_or(Ok(()), |(address, length)| self.write(address, &result[..length]))
+    }
+
+    fn permit(&self, fd: u64, rights: Rights) -> Result<(), Errno> {
+        require(self.system.descriptors.get(fd)?.may(rights), Errno::NotCapable)
     }
 
     fn charge(&mut self, fuel: usize) {

@@ -4,11 +4,11 @@ use alloc::vec::Vec;
 
 use base::limits::WASI_SUBSCRIPTIONS_MAX;
 
-use super::environment::{MONOTONIC, REALTIME};
+use super::environment::{MONOTONIC, MONOTONIC_START, REALTIME};
 use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
 use crate::descriptors::Target;
 use crate::errno::{Errno, require};
-use crate::heap;
+use crate::{heap, rights};
 
 const SUBSCRIPTION_BYTES: usize = 48;
 const EVENT_BYTES: usize = 32;
@@ -65,7 +65,8 @@ impl Context<'_> {
         let deadline = match (clock, is_absolute) {
             (REALTIME | MONOTONIC, false) => call.began.saturating_add(timeout),
             (REALTIME, true) => timeout.saturating_sub(self.system.clock.origin),
-            (MONOTONIC, true) => timeout,
+            (MONOTONIC, true) if timeout == u64::MAX => timeout,
+            (MONOTONIC, true) => timeout.saturating_sub(MONOTONIC_START),
             _ => return Err(Errno::Inval),
         };
         call.deadline = call.deadline.min(deadline);
@@ -74,6 +75,7 @@ impl Context<'_> {
 
     fn poll_descriptor(&mut self, fd: u64, reads: bool) -> Readiness {
         let (descriptor, streams) = (self.system.descriptors.get(fd)?, &self.system.streams);
+        require(descriptor.may(rights::POLL), Errno::NotCapable)?;
         match descriptor.target {
             Target::Listener(listener) => {
                 require(reads, Errno::Again)?;

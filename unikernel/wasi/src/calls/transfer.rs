@@ -7,7 +7,8 @@ use base::limits::{WASI_STEP_BYTES, WASI_VALUES_MAX_BYTES, WASI_VECTORS_MAX};
 use super::{Arguments, Context, Halt, Outcome};
 use crate::descriptors::{APPEND, NONBLOCK, Target};
 use crate::errno::{Errno, require};
-use crate::heap;
+use crate::files::Device;
+use crate::{heap, rights};
 
 /// Flags of `sock_recv`.
 const PEEK: u64 = 1;
@@ -103,7 +104,7 @@ impl Context<'_> {
         flags: u64,
     ) -> Outcome<u64> {
         let descriptor = self.system.descriptors.get(fd)?;
-        require(descriptor.can_read, Errno::Badf)?;
+        require(descriptor.may(rights::READ), Errno::Badf)?;
         let wants_more = self.system.call.progress == 0 || flags & WAIT_FOR_ALL != 0;
         let waits = wants_more && descriptor.flags & NONBLOCK == 0;
         let step = self
@@ -131,7 +132,15 @@ impl Context<'_> {
                 self.system.meter.note_in(if peeks { 0 } else { count });
                 bytes
             }
-            Target::File(inode) => self.system.files.read(inode, offset, count)?,
+            Target::File(inode) => {
+                self.system.files.note_access(inode, self.system.clock.calendar());
+                self.system.files.read(inode, offset, count)?
+            }
+            Target::Device(inode) => match self.system.files.device(inode) {
+                Some(Device::Zero) => heap::zeros(count)?,
+                Some(Device::Random) => self.random_bytes(count)?,
+                _ => Vec::new(),
+            },
             Target::Key(ref open) => {
                 let rest = open.value.get(offset as usize..).unwrap_or_default();
                 heap::copy(&rest[..count.min(rest.len())])?
@@ -139,13 +148,13 @@ impl Context<'_> {
             Target::Nothing | Target::Log | Target::Stream(_) => Vec::new(),
         };
         self.scatter(vectors, &bytes)?;
-        self.move_offset(fd, at, offset + bytes.len() as u64)?;
+        self.move_offset(fd, at, offset.saturating_add(bytes.len() as u64))?;
         Ok((bytes.len(), !peeks && (1..vectors.left).contains(&bytes.len())))
     }
 
     fn send(&mut self, [fd, table, count, ..]: Arguments, at: Option<u64>) -> Outcome<u64> {
         let descriptor = self.system.descriptors.get(fd)?;
-        require(descriptor.can_write, Errno::Badf)?;
+        require(descriptor.may(rights::WRITE), Errno::Badf)?;
         let waits = descriptor.flags & NONBLOCK == 0;
         let step = self.vectors(table, count).and_then(|it| self.write_step(fd, &it, at));
         if let Err(Halt::Error(_)) = step {
@@ -181,6 +190,7 @@ impl Context<'_> {
                 let (bytes, now) = (self.gather(vectors, count)?, self.system.clock.calendar());
                 count = self.system.files.write(inode, offset, &bytes, now)?;
             }
+            Target::Device(_) => count = vectors.left,
             // In one step, so that it is atomic.
             Target::Key(_) => {
                 count = vectors.left;
@@ -192,13 +202,14 @@ impl Context<'_> {
                 return Err(Errno::Badf.into());
             }
         }
-        self.move_offset(fd, at, offset + count as u64)?;
+        self.move_offset(fd, at, offset.saturating_add(count as u64))?;
         Ok((count, count < vectors.left))
     }
 
     fn move_offset(&mut self, fd: u64, at: Option<u64>, offset: u64) -> Result<(), Errno> {
-        if at.is_none() && self.size(fd).is_ok() {
-            self.system.descriptors.get_mut(fd)?.offset = offset;
+        let descriptor = self.system.descriptors.get_mut(fd)?;
+        if at.is_none() && matches!(descriptor.target, Target::File(_) | Target::Key(_)) {
+            descriptor.offset = offset;
         }
         Ok(())
     }

@@ -36,6 +36,11 @@ impl Blocks {
         self.used
     }
 
+    /// How many more the limit allows.
+    pub(super) fn room(&self) -> usize {
+        self.slots_max - self.used
+    }
+
     pub(crate) fn changed(&self) -> usize {
         self.slots.iter().flatten().filter(|block| block.is_changed).count()
     }

@@ -5,10 +5,9 @@ use alloc::vec::Vec;
 use base::limits::WASI_FILE_MAX_BYTES;
 use wasm::CHUNK_BYTES;
 
-use super::{Files, Inode, Node};
+use super::{Files, Image, Inode, Node};
 use crate::errno::{Errno, require};
 use crate::heap;
-use crate::program::Program;
 
 impl Node {
     fn position_of_block(&self, index: usize) -> Result<usize, usize> {
@@ -17,8 +16,8 @@ impl Node {
 }
 
 /// What shows through of the image's file in a block: at most a block, and less at its end.
-fn shared_part(program: &Program, inode: Inode, inherited: usize, index: usize) -> &[u8] {
-    let contents = program.image.entry(inode).map_or(&[][..], |entry| entry.contents);
+fn shared_part(image: &Image, inode: Inode, inherited: usize, index: usize) -> &[u8] {
+    let contents = image.entry(inode).map_or(&[][..], |entry| entry.contents);
     let end = contents.len().min(inherited).min((index + 1) * CHUNK_BYTES);
     contents.get(index * CHUNK_BYTES..end).unwrap_or_default()
 }
@@ -35,8 +34,8 @@ impl Files {
             let count = (length - bytes.len()).min(CHUNK_BYTES - start);
             let block = match node.map(|node| (node, node.position_of_block(index))) {
                 Some((node, Ok(at))) => self.blocks.get(node.blocks[at].1),
-                Some((node, Err(_))) => shared_part(&self.program, inode, node.inherited, index),
-                None => shared_part(&self.program, inode, usize::MAX, index),
+                Some((node, Err(_))) => shared_part(&self.image, inode, node.inherited, index),
+                None => shared_part(&self.image, inode, usize::MAX, index),
             };
             let (source, end) = (block.get(start..).unwrap_or_default(), bytes.len() + count);
             bytes.extend_from_slice(&source[..count.min(source.len())]);
@@ -67,9 +66,34 @@ impl Files {
             self.blocks.get_mut(slot)[start..start + piece.len()].copy_from_slice(piece);
             written += piece.len();
             let node = &mut self.nodes[at];
-            (node.size, node.modified) = (node.size.max(offset + written as u64), modified);
+            node.size = node.size.max(offset + written as u64);
+            node.times.note_modification(modified);
         }
         Ok(written)
+    }
+
+    /// Gives a file the first block of a range that is not empty, if there is room for all of them. Returns
+    /// where the rest of the range begins.
+    pub(crate) fn allocate(
+        &mut self,
+        inode: Inode,
+        start: u64,
+        end: u64,
+        now: u64,
+    ) -> Result<u64, Errno> {
+        require(end <= WASI_FILE_MAX_BYTES, Errno::Fbig)?;
+        let at = self.own(inode)?;
+        let (first, after) = (start as usize / CHUNK_BYTES, (end as usize).div_ceil(CHUNK_BYTES));
+        let before = |index| self.nodes[at].position_of_block(index).unwrap_or_else(|it| it);
+        let missing = after - first - (before(after) - before(first));
+        require(missing <= self.blocks.room(), Errno::NoSpc)?;
+        self.own_block(at, first)?;
+        let (node, reached) = (&mut self.nodes[at], end.min(((first + 1) * CHUNK_BYTES) as u64));
+        if reached > node.size {
+            node.size = reached;
+            node.times.note_modification(now);
+        }
+        Ok(reached)
     }
 
     fn own_block(&mut self, at: usize, index: usize) -> Result<u32, Errno> {
@@ -78,7 +102,7 @@ impl Files {
             Ok(at) => Ok(node.blocks[at].1),
             Err(at) => {
                 heap::reserve(&mut node.blocks, 1)?;
-                let shared = shared_part(&self.program, node.inode, node.inherited, index);
+                let shared = shared_part(&self.image, node.inode, node.inherited, index);
                 let slot = self.blocks.allocate(shared)?;
                 node.blocks.insert(at, (index as u32, slot));
                 Ok(slot)
@@ -91,7 +115,7 @@ impl Files {
         require(size <= WASI_FILE_MAX_BYTES, Errno::Fbig)?;
         let at = self.own(inode)?;
         self.resize_node(at, size as usize);
-        self.nodes[at].modified = modified;
+        self.nodes[at].times.note_modification(modified);
         Ok(())
     }
 

@@ -16,13 +16,32 @@ use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{WASI_IMAGE_FILES_MAX, WASI_NAME_MAX_BYTES, WASM_MODULE_MAX_BYTES};
 use wasm::{FILES_SECTION, Module};
 
-use super::{Inode, KV, NET, ROOT};
+use super::{Inode, KV, Kind, NET, ROOT};
 
 /// The inode of the first entry.
 pub(super) const FIRST: Inode = 4;
 
 /// The directories that every process has.
 const BUILT_IN: [(Inode, &[u8]); 2] = [(KV, b"kv"), (NET, b"net")];
+
+/// What a file in `/dev` does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Device {
+    Null,
+    Zero,
+    Random,
+    Log,
+}
+
+const DEVICES: [(&[u8], Device); 7] = [
+    (b"null", Device::Null),
+    (b"random", Device::Random),
+    (b"stderr", Device::Log),
+    (b"stdin", Device::Null),
+    (b"stdout", Device::Log),
+    (b"urandom", Device::Random),
+    (b"zero", Device::Zero),
+];
 
 /// The files of an image cannot be encoded or decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -37,20 +56,28 @@ pub enum ImageError {
     #[error("two files of the image have the same path")]
     Repeated,
     /// There are too many entries or bytes.
-    #[error("the image has too many files, or they are too large")]
+    #[error(
+        "an image has at most {WASI_IMAGE_FILES_MAX} files and directories and {} MiB: \
+         leave out those that the program does not read",
+        WASM_MODULE_MAX_BYTES >> 20
+    )]
     TooLarge,
 }
 
+/// Clones share everything.
+#[derive(Clone)]
 pub(crate) struct Image {
     pub(crate) module: Rc<Module>,
     /// Where in the section each entry begins.
-    offsets: Vec<u32>,
+    offsets: Rc<Vec<u32>>,
+    /// `/tmp`, `/dev` and the devices, unless the section has those names. Their inodes come last.
+    defaults: Rc<Vec<Entry<'static>>>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     pub(super) parent: Inode,
-    pub(super) is_directory: bool,
+    pub(super) kind: Kind,
     pub(super) name: &'a [u8],
     pub(super) contents: &'a [u8],
 }
@@ -60,40 +87,86 @@ impl<'a> Entry<'a> {
         let number = Inode::from(r.u32()?);
         Ok(Entry {
             parent: if number == 0 { ROOT } else { FIRST + number - 1 },
-            is_directory: r.bool()?,
+            kind: if r.bool()? { Kind::Directory } else { Kind::File },
             name: r.length_prefixed(usize::MAX)?,
             contents: r.length_prefixed(usize::MAX)?,
         })
     }
 
     fn directory(name: &'a [u8]) -> Entry<'a> {
-        Entry { parent: ROOT, is_directory: true, name, contents: &[] }
+        Entry { parent: ROOT, kind: Kind::Directory, name, contents: &[] }
     }
 }
 
 impl Image {
     pub(crate) fn new(module: Rc<Module>) -> Result<Image, ImageError> {
         let section = module.files().unwrap_or_default();
-        let mut image = Image { module: module.clone(), offsets: Vec::new() };
+        let mut image =
+            Image { module: module.clone(), offsets: Rc::default(), defaults: Rc::default() };
         let (mut reader, mut previous) = (Reader::new(section), (0, &[][..]));
         while reader.remaining() > 0 {
             let offset = section.len() - reader.remaining();
             let entry = Entry::decode(&mut reader).map_err(|_| ImageError::Malformed)?;
             check_entry(entry.parent == ROOT, entry.name, image.offsets.len())?;
-            let has_parent = image.entry(entry.parent).is_some_and(|parent| parent.is_directory);
+            let has_parent = image.is_directory(entry.parent);
             let is_in_order = previous < (entry.parent, entry.name);
-            if !has_parent || !is_in_order || entry.is_directory && !entry.contents.is_empty() {
+            if !has_parent
+                || !is_in_order
+                || entry.kind == Kind::Directory && !entry.contents.is_empty()
+            {
                 return Err(ImageError::Malformed);
             }
             previous = (entry.parent, entry.name);
-            image.offsets.push(offset as u32);
+            Rc::get_mut(&mut image.offsets).expect("it has no clone yet").push(offset as u32);
+        }
+        image.add_default(Entry::directory(b"tmp"));
+        let parent = image.add_default(Entry::directory(b"dev"));
+        if image.is_directory(parent) {
+            for (name, _) in DEVICES {
+                image.add_default(Entry {
+                    parent,
+                    kind: Kind::CharacterDevice,
+                    name,
+                    contents: &[],
+                });
+            }
         }
         Ok(image)
     }
 
+    /// Returns the inode that has the name afterwards.
+    fn add_default(&mut self, entry: Entry<'static>) -> Inode {
+        self.find(entry.parent, entry.name).unwrap_or_else(|| {
+            Rc::get_mut(&mut self.defaults).expect("it has no clone yet").push(entry);
+            self.end() - 1
+        })
+    }
+
+    pub(super) fn has_defaults(&self) -> bool {
+        !self.defaults.is_empty()
+    }
+
+    /// For a process that release 0.2.0 has started, whose own files may have those names and inodes.
+    pub(super) fn drop_defaults(&mut self) {
+        self.defaults = Rc::default();
+    }
+
+    fn first_default(&self) -> Inode {
+        FIRST + self.offsets.len() as Inode
+    }
+
     /// The inode after the last entry.
     pub(super) fn end(&self) -> Inode {
-        FIRST + self.offsets.len() as Inode
+        self.first_default() + self.defaults.len() as Inode
+    }
+
+    fn is_directory(&self, inode: Inode) -> bool {
+        self.entry(inode).is_some_and(|entry| entry.kind == Kind::Directory)
+    }
+
+    pub(super) fn device(&self, inode: Inode) -> Option<Device> {
+        let entry = self.entry(inode).filter(|entry| entry.kind == Kind::CharacterDevice)?;
+        DEVICES.iter().find(|(name, _)| *name == entry.name).map(|(_, device)| *device)
     }
 
     pub(super) fn entry(&self, inode: Inode) -> Option<Entry<'_>> {
@@ -101,7 +174,10 @@ impl Image {
             0 => None,
             ROOT => Some(Entry::directory(b"")),
             KV | NET => Some(Entry::directory(BUILT_IN[(inode - KV) as usize].1)),
-            _ => self.entry_at(*self.offsets.get((inode - FIRST) as usize)?),
+            _ => match inode.checked_sub(self.first_default()) {
+                Some(index) => self.defaults.get(index as usize).copied(),
+                None => self.entry_at(self.offsets[(inode - FIRST) as usize]),
+            },
         }
     }
 
@@ -118,14 +194,18 @@ impl Image {
 
     pub(super) fn find(&self, parent: Inode, name: &[u8]) -> Option<Inode> {
         let is_it = |entry: Entry<'_>| (entry.parent, entry.name) == (parent, name);
-        [KV, NET, self.seek(parent, name)].into_iter().find(|it| self.entry(*it).is_some_and(is_it))
+        let mut candidates =
+            [KV, NET, self.seek(parent, name)].into_iter().chain(self.first_default()..self.end());
+        candidates.find(|it| self.entry(*it).is_some_and(is_it))
     }
 
     /// The entries of a directory from inode `from` on, in ascending order.
     pub(super) fn children(&self, parent: Inode, from: Inode) -> impl Iterator<Item = Inode> {
         let first = if parent == ROOT { KV } else { self.seek(parent, b"") };
-        (first.max(from)..self.end())
-            .take_while(move |inode| self.entry(*inode).is_some_and(|it| it.parent == parent))
+        let is_child =
+            move |inode: &Inode| self.entry(*inode).is_some_and(|it| it.parent == parent);
+        let defaults = (self.first_default().max(from)..self.end()).filter(is_child);
+        (first.max(from)..self.first_default()).take_while(is_child).chain(defaults)
     }
 }
 

@@ -1,27 +1,27 @@
 //! The file system of a process: the files of its image, and on top of them what it has changed.
 //!
-//! There are no links, so an inode has one parent and one name. A [`Node`] exists only for an inode that
-//! was created or changed, and hides the image's entry with the same number.
+//! A [`Node`] exists only for an inode that was created or changed, and hides the image's entry with the same
+//! number. It has one parent and one name. A hard link is a node of its own that refers to the file's.
 
 mod blocks;
 mod contents;
 mod image;
+mod names;
 mod paths;
 mod saving;
 
-use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 pub(crate) use blocks::Blocks;
-pub(crate) use image::Image;
 #[cfg(feature = "testing")]
 pub(crate) use image::write_leb128;
+pub(crate) use image::{Device, Image};
 pub use image::{ImageError, append_files};
-pub(crate) use paths::{Location, is_key, is_service};
+pub(crate) use names::Place;
+pub(crate) use paths::{Follow, Location, Path, check_path, is_key, is_service};
 
 use crate::errno::{Errno, require};
 use crate::heap;
-use crate::program::Program;
 
 /// The number of a file or directory. Numbers are never reused.
 pub(crate) type Inode = u64;
@@ -33,14 +33,37 @@ pub(crate) const KV: Inode = 2;
 pub(crate) const NET: Inode = 3;
 
 pub(crate) struct Files {
-    program: Rc<Program>,
+    image: Image,
     /// Sorted by inode.
     nodes: Vec<Node>,
     nodes_max: usize,
     /// The nodes that have a parent, sorted by parent and name.
     names: Vec<Inode>,
     next_inode: Inode,
+    /// The root has no node, so that it does not count against the limit.
+    root_times: Times,
     pub(crate) blocks: Blocks,
+}
+
+/// The types of files, with the numbers of WASI.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Kind {
+    CharacterDevice = 2,
+    Directory = 3,
+    #[default]
+    File = 4,
+    Socket = 6,
+    /// Its contents are its target.
+    Symlink = 7,
+}
+
+/// In nanoseconds since 1970.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Times {
+    pub(crate) accessed: u64,
+    pub(crate) modified: u64,
+    /// Of the contents or the metadata.
+    pub(crate) changed: u64,
 }
 
 #[derive(Default)]
@@ -48,9 +71,13 @@ struct Node {
     inode: Inode,
     parent: Inode,
     name: Vec<u8>,
-    is_directory: bool,
+    /// The inode that the name stands for: its own, unless this is a hard link.
+    target: Inode,
+    /// The number of other nodes that have it as their target.
+    hard_links: u32,
+    kind: Kind,
     size: u64,
-    modified: u64,
+    times: Times,
     /// How many bytes of the image's file show through where no block was written.
     inherited: usize,
     /// The index within the file and the slot of each written block, sorted.
@@ -62,22 +89,41 @@ struct Node {
 pub(crate) struct Metadata<'a> {
     pub(crate) parent: Inode,
     pub(crate) name: &'a [u8],
-    pub(crate) is_directory: bool,
+    pub(crate) target: Inode,
+    /// The number of its names.
+    pub(crate) links: u32,
+    pub(crate) kind: Kind,
     pub(crate) size: u64,
-    /// In nanoseconds since 1970.
-    pub(crate) modified: u64,
 }
 
 impl Metadata<'_> {
     pub(crate) fn is_removed(&self) -> bool {
-        self.parent == NOWHERE
+        self.links == 0
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.kind == Kind::Directory
+    }
+}
+
+impl Times {
+    fn note_modification(&mut self, now: u64) {
+        (self.modified, self.changed) = (now, now);
     }
 }
 
 impl Files {
-    pub(crate) fn new(program: Rc<Program>, nodes_max: usize, blocks: Blocks) -> Files {
-        let next_inode = program.image.end();
-        Files { program, nodes: Vec::new(), nodes_max, names: Vec::new(), next_inode, blocks }
+    pub(crate) fn new(image: Image, nodes_max: usize, blocks: Blocks) -> Files {
+        let (next_inode, root_times) = (image.end(), Times::default());
+        Files {
+            image,
+            nodes: Vec::new(),
+            nodes_max,
+            names: Vec::new(),
+            next_inode,
+            root_times,
+            blocks,
+        }
     }
 
     /// The number of nodes, to which the work of listing or changing a directory is proportional.
@@ -105,38 +151,75 @@ impl Files {
         })
     }
 
-    pub(crate) fn exists(&self, inode: Inode) -> bool {
-        self.position(inode).is_ok() || self.program.image.entry(inode).is_some()
+    /// Whether an inode exists, has this type, and is not merely a hard link.
+    pub(crate) fn is_a(&self, inode: Inode, kind: Kind) -> bool {
+        let metadata = self.metadata(inode);
+        inode != NOWHERE && (metadata.target, metadata.kind) == (inode, kind)
+    }
+
+    pub(crate) fn device(&self, inode: Inode) -> Option<Device> {
+        self.image.device(inode)
     }
 
     /// An inode that does not exist is described as an empty file that was removed.
     pub(crate) fn metadata(&self, inode: Inode) -> Metadata<'_> {
         if let Ok(position) = self.position(inode) {
-            let Node { parent, ref name, is_directory, size, modified, .. } = self.nodes[position];
-            return Metadata { parent, name, is_directory, size, modified };
+            let Node { parent, ref name, target, hard_links, kind, size, .. } =
+                self.nodes[position];
+            let links = hard_links + u32::from(parent != NOWHERE);
+            return Metadata { parent, name, target, links, kind, size };
         }
-        self.program.image.entry(inode).map_or_else(Metadata::default, |entry| Metadata {
+        self.image.entry(inode).map_or_else(Metadata::default, |entry| Metadata {
             parent: entry.parent,
             name: entry.name,
-            is_directory: entry.is_directory,
+            target: inode,
+            links: 1,
+            kind: entry.kind,
             size: entry.contents.len() as u64,
-            modified: 0,
         })
+    }
+
+    /// They are 0 for what is unchanged in the image.
+    pub(crate) fn times(&self, inode: Inode) -> Times {
+        match self.position(inode) {
+            Ok(position) => self.nodes[position].times,
+            Err(_) if inode == ROOT => self.root_times,
+            Err(_) => Times::default(),
+        }
+    }
+
+    pub(crate) fn times_mut(&mut self, inode: Inode) -> Result<&mut Times, Errno> {
+        if inode == ROOT {
+            return Ok(&mut self.root_times);
+        }
+        self.own(inode).map(|position| &mut self.nodes[position].times)
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn clear_times(&mut self) {
+        self.root_times = Times::default();
+        self.nodes.iter_mut().for_each(|node| node.times = Times::default());
+    }
+
+    /// Reading must not use up nodes, so what is unchanged in the image keeps its time.
+    pub(crate) fn note_access(&mut self, inode: Inode, now: u64) {
+        match self.position(inode) {
+            Ok(position) => self.nodes[position].times.accessed = now,
+            Err(_) if inode == ROOT => self.root_times.accessed = now,
+            Err(_) => {}
+        }
     }
 
     fn find(&self, parent: Inode, name: &[u8]) -> Option<Inode> {
         match self.position_of_name(parent, name) {
             Ok(position) => Some(self.names[position]),
-            Err(_) => {
-                self.program.image.find(parent, name).filter(|it| self.position(*it).is_err())
-            }
+            Err(_) => self.image.find(parent, name).filter(|it| self.position(*it).is_err()),
         }
     }
 
     /// The lowest inode in a directory from `from` on. This order is not disturbed by changes to others.
     pub(crate) fn next_child(&self, parent: Inode, from: Inode) -> Option<Inode> {
-        let shared =
-            self.program.image.children(parent, from).find(|it| self.position(*it).is_err());
+        let shared = self.image.children(parent, from).find(|it| self.position(*it).is_err());
         let (Ok(first) | Err(first)) = self.position(from);
         let own = self.nodes[first..].iter().find(|node| node.parent == parent);
         shared.into_iter().chain(own.map(|node| node.inode)).min()
@@ -178,92 +261,15 @@ impl Files {
         if let Ok(position) = self.position(inode) {
             return Ok(position);
         }
-        let Metadata { parent, name, is_directory, size, .. } = self.metadata(inode);
+        let Metadata { parent, name, target, kind, size, .. } = self.metadata(inode);
         let (name, inherited) = (heap::copy(name)?, size as usize);
-        self.insert(Node { inode, parent, name, is_directory, size, inherited, ..Node::default() })
-    }
-
-    /// Creates an empty file or directory under a name that is free.
-    pub(crate) fn create(
-        &mut self,
-        (parent, name): (Inode, &[u8]),
-        is_directory: bool,
-        modified: u64,
-    ) -> Result<Inode, Errno> {
-        let (inode, name) = (self.next_inode, heap::copy(name)?);
-        self.insert(Node { inode, parent, name, is_directory, modified, ..Node::default() })?;
-        self.next_inode += 1;
-        Ok(inode)
-    }
-
-    pub(crate) fn set_modified(&mut self, inode: Inode, modified: u64) -> Result<(), Errno> {
-        let position = self.own(inode)?;
-        self.nodes[position].modified = modified;
-        Ok(())
-    }
-
-    /// Removes the name of a file, or of an empty directory. [Release](Self::release) it unless it is open.
-    pub(crate) fn remove(&mut self, inode: Inode, is_directory: bool) -> Result<(), Errno> {
-        self.check_removal(inode, is_directory)?;
-        let position = self.own(inode)?;
-        self.remove_name(position);
-        Ok(())
-    }
-
-    fn check_removal(&self, inode: Inode, is_directory: bool) -> Result<(), Errno> {
-        let mismatch = if is_directory { Errno::NotDir } else { Errno::IsDir };
-        require(self.metadata(inode).is_directory == is_directory, mismatch)?;
-        require(inode >= image::FIRST, Errno::Busy)?;
-        require(!is_directory || self.next_child(inode, 0).is_none(), Errno::NotEmpty)
-    }
-
-    /// Frees an inode that is not open, if it has been removed.
-    pub(crate) fn release(&mut self, inode: Inode) {
-        let Some(position) =
-            self.position(inode).ok().filter(|it| self.nodes[*it].parent == NOWHERE)
-        else {
-            return;
-        };
-        self.resize_node(position, 0);
-        // Otherwise the node remains, to hide the image's entry.
-        if inode >= self.program.image.end() {
-            self.nodes.remove(position);
-        }
-    }
-
-    /// Moves an inode, and returns the one that it has replaced, for [release](Self::release).
-    pub(crate) fn rename(
-        &mut self,
-        inode: Inode,
-        (parent, name): (Inode, &[u8]),
-    ) -> Result<Option<Inode>, Errno> {
-        require(inode >= image::FIRST, Errno::Busy)?;
-        let replaced = self.find(parent, name);
-        if replaced == Some(inode) {
-            return Ok(None);
-        }
-        require(!self.ancestors(parent).any(|ancestor| ancestor == inode), Errno::Inval)?;
-        if let Some(replaced) = replaced {
-            self.check_removal(replaced, self.metadata(inode).is_directory)?;
-        }
-        // Everything that can fail comes before the first visible change.
-        let name = heap::copy(name)?;
-        self.own(inode)?;
-        if let Some(replaced) = replaced {
-            let position = self.own(replaced)?;
-            self.remove_name(position);
-        }
-        let position = self.own(inode)?;
-        self.remove_name(position);
-        (self.nodes[position].parent, self.nodes[position].name) = (parent, name);
-        self.add_name(position);
-        Ok(replaced)
+        self.insert(Node { inode, parent, name, target, kind, size, inherited, ..Node::default() })
     }
 
     /// An inode and the directories above it, except the root. It ends even if a forged snapshot has a cycle.
     pub(crate) fn ancestors(&self, inode: Inode) -> impl Iterator<Item = Inode> {
         core::iter::successors(Some(inode), |inode| Some(self.metadata(*inode).parent))
             .take_while(|inode| *inode > ROOT)
-            .take(self.nodes.len() + self.program.image.end() as usize)
+            .take(self.nodes.len() + self.image.end() as usize)
     }
 }

@@ -1,60 +1,125 @@
 //! What a path refers to.
 
-use base::limits::{KEY_MAX_BYTES, MESH_NAME_MAX_BYTES, WASI_NAME_MAX_BYTES};
+use alloc::vec::Vec;
 
-use super::{Files, Inode, KV, NET};
+use base::limits::{
+    KEY_MAX_BYTES, MESH_NAME_MAX_BYTES, WASI_NAME_MAX_BYTES, WASI_PATH_MAX_BYTES, WASI_SYMLINKS_MAX,
+};
+
+use super::{Files, Inode, KV, Kind, NET, Place};
 use crate::errno::{Errno, require};
+use crate::heap;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Location<'a> {
-    /// A file or directory. It has no `entry` (parent and name) if the path ends with `.` or `..`.
-    Found { inode: Inode, entry: Option<(Inode, &'a [u8])> },
+    /// `entry` has the name, and differs from `inode` if it is a hard link. There is no `place` if the path
+    /// ends with `.` or `..`.
+    Found { inode: Inode, entry: Inode, place: Option<Place<'a>> },
     /// A free name. Only a directory can have it if the path ends with a slash.
-    Free { entry: (Inode, &'a [u8]), has_slash: bool },
+    Free { place: Place<'a>, has_slash: bool },
     /// Everything after `/kv/`.
     Key(&'a [u8]),
     /// Everything after `/net/`.
     Service(&'a [u8]),
 }
 
-impl Files {
-    /// Follows a path from a directory, which it cannot leave.
-    pub(crate) fn resolve<'a>(&self, start: Inode, path: &'a [u8]) -> Result<Location<'a>, Errno> {
-        require(!path.contains(&0), Errno::Inval)?;
-        require(self.metadata(start).is_directory, Errno::NotDir)?;
-        require(!path.is_empty() && !self.metadata(start).is_removed(), Errno::NoEnt)?;
-        require(path[0] != b'/', Errno::Perm)?;
-        let (mut inode, mut entry, mut offset) = (start, None, 0);
-        for name in path.split(|byte| *byte == b'/') {
-            let rest = &path[offset..];
-            offset += name.len() + 1;
-            let directory = self.metadata(inode);
-            require(directory.is_directory, Errno::NotDir)?;
-            (inode, entry) = match name {
-                b"" => continue,
-                b"." => (inode, None),
-                b".." if inode == start => return Err(Errno::Perm),
-                b".." => (directory.parent, None),
-                _ if inode == KV && is_key(rest) => return Ok(Location::Key(rest)),
-                _ if inode == NET && is_service(rest) => return Ok(Location::Service(rest)),
-                _ if inode == NET => return Err(Errno::NoEnt),
-                _ if inode == KV || name.len() > WASI_NAME_MAX_BYTES => {
-                    return Err(Errno::NameTooLong);
-                }
-                _ => match self.find(inode, name) {
-                    Some(child) => (child, Some((inode, name))),
-                    None => {
-                        require(rest[name.len()..].iter().all(|byte| *byte == b'/'), Errno::NoEnt)?;
-                        return Ok(Location::Free {
-                            entry: (inode, name),
-                            has_slash: rest != name,
-                        });
-                    }
-                },
-            };
-        }
-        Ok(Location::Found { inode, entry })
+/// When a symbolic link at the end of a path is followed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Follow {
+    Always,
+    BeforeSlash,
+    /// For calls that work on the name itself.
+    Never,
+}
+
+/// A path, into which the targets of symbolic links are inserted as they are met.
+pub(crate) struct Path {
+    bytes: Vec<u8>,
+    /// The number of links so far, and the total size of their targets.
+    links: usize,
+    inserted_bytes: usize,
+}
+
+impl Path {
+    pub(crate) fn new(bytes: Vec<u8>) -> Path {
+        Path { bytes, links: 0, inserted_bytes: 0 }
     }
+
+    /// Continues with a target after the name that ends at `end`.
+    fn insert(&mut self, end: usize, target: &[u8]) -> Result<(), Errno> {
+        (self.links, self.inserted_bytes) = (self.links + 1, self.inserted_bytes + target.len());
+        require(self.links <= WASI_SYMLINKS_MAX, Errno::Loop)?;
+        require(self.inserted_bytes <= WASI_PATH_MAX_BYTES, Errno::NameTooLong)?;
+        check_path(target)?;
+        let mut bytes = heap::buffer(target.len() + self.bytes.len() - end)?;
+        bytes.extend_from_slice(target);
+        bytes.extend_from_slice(&self.bytes[end..]);
+        self.bytes = bytes;
+        Ok(())
+    }
+}
+
+impl Files {
+    /// Follows a path from a directory, which neither it nor a link can leave. `on_link` gets each target.
+    pub(crate) fn resolve<'a>(
+        &self,
+        start: Inode,
+        path: &'a mut Path,
+        follow: Follow,
+        on_link: &mut dyn FnMut(&[u8]),
+    ) -> Result<Location<'a>, Errno> {
+        check_path(&path.bytes)?;
+        require(!self.metadata(start).is_removed(), Errno::NoEnt)?;
+        let (mut parent, mut at) = (start, 0);
+        loop {
+            let rest = &path.bytes[at..];
+            let end = at + rest.iter().take_while(|byte| **byte != b'/').count();
+            let next = end + path.bytes[end..].iter().take_while(|byte| **byte == b'/').count();
+            let (is_last, has_slash) = (next == path.bytes.len(), next > end);
+            let (entry, has_place) = match &path.bytes[at..end] {
+                b"." => (Some(parent), false),
+                b".." if parent == start => return Err(Errno::Perm),
+                b".." => (Some(self.metadata(parent).parent), false),
+                _ if matches!(parent, KV | NET) => return outside(parent, &path.bytes[at..]),
+                name if name.len() > WASI_NAME_MAX_BYTES => return Err(Errno::NameTooLong),
+                name => (self.find(parent, name), true),
+            };
+            let Some(entry) = entry else {
+                let place = (parent, &path.bytes[at..end]);
+                return require(is_last, Errno::NoEnt)
+                    .map(|()| Location::Free { place, has_slash });
+            };
+            let found = self.metadata(entry);
+            let follows = follow == Follow::Always || has_slash && follow == Follow::BeforeSlash;
+            if found.kind == Kind::Symlink && (follows || !is_last) {
+                let target = self.read(found.target, 0, WASI_PATH_MAX_BYTES)?;
+                on_link(&target);
+                path.insert(end, &target)?;
+                at = 0;
+                continue;
+            }
+            require(found.is_directory() || !has_slash, Errno::NotDir)?;
+            if is_last {
+                let place = has_place.then_some((parent, &path.bytes[at..end]));
+                return Ok(Location::Found { inode: found.target, entry, place });
+            }
+            (parent, at) = (entry, next);
+        }
+    }
+}
+
+/// What the rest of a path means in `/kv` or `/net`.
+fn outside(directory: Inode, rest: &[u8]) -> Result<Location<'_>, Errno> {
+    match directory {
+        KV => require(is_key(rest), Errno::NameTooLong).map(|()| Location::Key(rest)),
+        _ => require(is_service(rest), Errno::NoEnt).map(|()| Location::Service(rest)),
+    }
+}
+
+/// For paths, and for the targets of symbolic links.
+pub(crate) fn check_path(path: &[u8]) -> Result<(), Errno> {
+    require(!path.contains(&0), Errno::Inval)?;
+    require(*path.first().ok_or(Errno::NoEnt)? != b'/', Errno::Perm)
 }
 
 /// Whether a path can name this key.

@@ -98,6 +98,11 @@ impl Streams {
         listener < WASI_LISTENERS_MAX && self.awaited & 1 << listener != 0
     }
 
+    /// Whether streams wait at a listener to be accepted.
+    pub fn has_backlog(&self, listener: usize) -> bool {
+        matches!(self.backlogs.get(listener), Some(Some(1..)))
+    }
+
     /// Whether a stream has yet to be accepted.
     pub fn is_in_backlog(&self, id: StreamId) -> bool {
         self.get(id).is_some_and(|stream| matches!(stream.holder, Holder::Backlog(_)))

@@ -41,7 +41,10 @@ impl Streams {
         for backlog in &mut streams.backlogs {
             *backlog = l.flag().then_some(0);
         }
-        streams.awaited = l.count(u16::MAX.into(), "listeners") as u16;
+        // Otherwise a server shows itself when its call is entered next.
+        if !l.is_version_2 {
+            streams.awaited = l.count(u16::MAX.into(), "listeners") as u16;
+        }
         (streams.has_changed, streams.next_id) = (l.flag(), l.counter());
         for _ in 0..l.count(2 * limits.streams, "streams") {
             let stream = Stream::load(l, limits.stream_buffer_bytes)?;

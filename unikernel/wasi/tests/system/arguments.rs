@@ -9,11 +9,11 @@ use crate::support::{
     RESULT, ROOT, VECTOR, puppet_program,
 };
 
-const FILE: u64 = 5;
+pub const FILE: u64 = 5;
 const STREAM: u64 = 6;
 
 /// Calls that get past all checks, and the positions of their addresses.
-const CALLS: &[(&str, &[u64], &[usize])] = &[
+pub const CALLS: &[(&str, &[u64], &[usize])] = &[
     ("args_get", &[DATA, DATA], &[0, 1]),
     ("args_sizes_get", &[RESULT, RESULT], &[0, 1]),
     ("clock_res_get", &[1, RESULT], &[1]),
@@ -21,10 +21,12 @@ const CALLS: &[(&str, &[u64], &[usize])] = &[
     ("environ_get", &[DATA, DATA], &[0, 1]),
     ("environ_sizes_get", &[RESULT, RESULT], &[0, 1]),
     ("fd_advise", &[FILE, 0, 0, 0], &[]),
+    ("fd_allocate", &[FILE, 0, 9], &[]),
     ("fd_close", &[FILE], &[]),
     ("fd_datasync", &[FILE], &[]),
     ("fd_fdstat_get", &[FILE, DATA], &[1]),
     ("fd_fdstat_set_flags", &[FILE, 1], &[]),
+    ("fd_fdstat_set_rights", &[FILE, 0, 0], &[]),
     ("fd_filestat_get", &[FILE, DATA], &[1]),
     ("fd_filestat_set_size", &[FILE, 1], &[]),
     ("fd_filestat_set_times", &[FILE, 0, 1, 4], &[]),
@@ -42,10 +44,12 @@ const CALLS: &[(&str, &[u64], &[usize])] = &[
     ("path_create_directory", &[ROOT, PATH, 2], &[1]),
     ("path_filestat_get", &[ROOT, 0, PATH, 1, DATA], &[2, 4]),
     ("path_filestat_set_times", &[ROOT, 0, PATH, 1, 0, 1, 4], &[2]),
+    ("path_link", &[ROOT, 0, PATH, 1, ROOT, PATH, 2], &[2, 5]),
     ("path_open", &[ROOT, 0, PATH, 2, 1, 66, 0, 0, RESULT], &[2, 8]),
-    ("path_readlink", &[ROOT, PATH, 1, DATA, 9, RESULT], &[1, 5]),
+    ("path_readlink", &[ROOT, PATH, 1, DATA, 9, RESULT], &[1, 3, 5]),
     ("path_remove_directory", &[ROOT, PATH + 1, 1], &[1]),
     ("path_rename", &[ROOT, PATH, 1, ROOT, PATH, 2], &[1, 4]),
+    ("path_symlink", &[PATH, 1, ROOT, PATH, 2], &[0, 3]),
     ("path_unlink_file", &[ROOT, PATH, 1], &[1]),
     ("poll_oneoff", &[2 * DATA, DATA, 1, RESULT], &[0, 1, 3]),
     ("random_get", &[DATA, 40], &[0]),
@@ -56,7 +60,7 @@ const CALLS: &[(&str, &[u64], &[usize])] = &[
 ];
 
 /// With a file `f`, a directory `d`, a stream with input, and another in the backlog.
-fn prepared(program: &std::rc::Rc<wasi::Program>) -> Puppet {
+pub fn prepared(program: &std::rc::Rc<wasi::Program>) -> Puppet {
     let config =
         Config { arguments: &["a"], environment: &["A=1"], listeners: 1, ..Config::default() };
     let mut puppet = Puppet::of(program.clone(), &config);
@@ -69,7 +73,7 @@ fn prepared(program: &std::rc::Rc<wasi::Program>) -> Puppet {
     puppet
 }
 
-fn program() -> std::rc::Rc<wasi::Program> {
+pub fn program() -> std::rc::Rc<wasi::Program> {
     puppet_program(&[("f", Some(b"file")), ("d", None)])
 }
 
@@ -84,8 +88,8 @@ fn assert_unchanged(mut puppet: Puppet) {
 
 #[test]
 fn bad_addresses_and_descriptors() {
-    // The others are the five that are not supported, `proc_exit` and `sched_yield`.
-    assert_eq!(CALLS.len() + 7, testing::functions().len());
+    // The others are `proc_raise`, `proc_exit` and `sched_yield`.
+    assert_eq!(CALLS.len() + 3, testing::functions().len());
     let program = program();
     for (name, arguments, addresses) in CALLS {
         let expected = (*name == "path_readlink").then_some(INVAL);
@@ -103,7 +107,11 @@ fn bad_addresses_and_descriptors() {
         }
         if ["fd_", "path_", "sock_"].iter().any(|prefix| name.starts_with(prefix)) {
             for fd in [7, 256, u32::MAX.into()] {
-                assert_eq!(call(0, fd), Err(BADF), "{name}");
+                assert_eq!(
+                    call(if *name == "path_symlink" { 2 } else { 0 }, fd),
+                    Err(BADF),
+                    "{name}"
+                );
             }
         }
         assert_unchanged(puppet);

@@ -3,7 +3,8 @@
 use base::Prng;
 use wasi::{Archive, Capture, Config, Limits, testing};
 
-use crate::support::{CREATE, DATA, Puppet, pattern};
+use crate::files::list;
+use crate::support::{BADF, BLOCKED, CREATE, DATA, Puppet, START, log_from, pattern};
 
 fn puppet(limits: Limits) -> Puppet {
     let program = testing::program(&testing::puppet_binary());
@@ -71,4 +72,22 @@ fn a_file_that_is_cut_or_changed_is_not_restored() {
         changed[index] ^= 1;
         assert!(!restores(&changed) && !restores(&file[..index]), "{index}");
     }
+}
+
+/// Its puppet has removed a file of the image, made its own `/tmp`, accepted a stream, and waits for another.
+#[test]
+fn a_file_of_release_0_2_0_is_resumed() {
+    let archive = Archive::decode(include_bytes!("0.2.0.snapshot")).unwrap();
+    let mut puppet =
+        Puppet { process: archive.restore(START).unwrap(), ..Puppet::moving(Limits::default()) };
+    puppet.process.handle_calendar(99, START);
+    assert_eq!((puppet.finish(), puppet.process.has_listened()), (Err(BLOCKED), true));
+    puppet.process.streams_mut().connect(0).unwrap();
+    assert_eq!((puppet.finish(), puppet.read(6, 9).unwrap()), (Ok(7), b"input".to_vec()));
+    assert_eq!(list(&mut puppet, ".").join(" "), "kept kv net tmp");
+    assert_eq!(puppet.stat("tmp/f"), Ok([7, 4, 1, 3, 77, 77, 77]));
+    assert_eq!([5, 1].map(|fd| puppet.write(fd, b"!")), [Ok(1); 2]);
+    assert_eq!((puppet.read(1, 1), log_from(&puppet.process, 0).1), (Err(BADF), b"log!".to_vec()));
+    puppet.link("tmp/f", "g").unwrap();
+    assert_eq!(["g", "kept"].map(|it| puppet.contents(it).unwrap()).concat(), b"old!image");
 }

@@ -6,15 +6,15 @@ use wasi::{Config, Limits};
 
 use crate::support::{
     APPEND, BUSY, CREATE, DATA, DIRECTORY, EXCLUSIVE, EXIST, FBIG, INVAL, MFILE, NOENT, NOSPC,
-    NOTEMPTY, PATH, Puppet, RESULT, TRUNCATE, XDEV, pattern, puppet_program,
+    NOTEMPTY, NOTSUP, PATH, Puppet, RESULT, ROOT, TRUNCATE, XDEV, pattern, puppet_program,
 };
 
-fn with_files(files: &[(&str, Option<&[u8]>)], limits: Limits) -> Puppet {
+pub fn with_files(files: &[(&str, Option<&[u8]>)], limits: Limits) -> Puppet {
     let config = Config { listeners: 1, limits, ..Config::default() };
     Puppet { moves: true, ..Puppet::of(puppet_program(files), &config) }
 }
 
-fn list(puppet: &mut Puppet, path: &str) -> Vec<String> {
+pub fn list(puppet: &mut Puppet, path: &str) -> Vec<String> {
     let fd = puppet.open(path, DIRECTORY).unwrap();
     let length = puppet.call("fd_readdir", &[fd, DATA, 4_000, 2, RESULT]).unwrap();
     puppet.close(fd).unwrap();
@@ -78,7 +78,7 @@ fn renaming_and_removing_hide_the_entries_of_the_image() {
     puppet.rename("b/two", "b/two").unwrap();
     assert_eq!(
         (list(&mut puppet, ".").join(" "), list(&mut puppet, "b").join(" ")),
-        ("b kv net".into(), "two".into())
+        ("b dev kv net tmp".into(), "two".into())
     );
     assert_eq!(
         (puppet.contents("b/two"), puppet.contents("a/two")),
@@ -160,4 +160,52 @@ fn the_limits_on_inodes_and_descriptors() {
     assert_eq!(puppet.open("g", CREATE), Err(MFILE));
     puppet.close(5).unwrap();
     assert_eq!(puppet.open("g", CREATE | EXCLUSIVE), Ok(5));
+}
+
+#[test]
+fn allocating_takes_all_blocks_or_none() {
+    let mut puppet =
+        with_files(&[("f", Some(b"kept"))], Limits { file_bytes: 12_288, ..Limits::default() });
+    let [fd, other, key] = [("f", 0), ("g", CREATE), ("kv/k", CREATE | TRUNCATE)]
+        .map(|(path, flags)| puppet.open(path, flags).unwrap());
+    for (offset, length, outcome, size) in [
+        (0, 0, Err(INVAL), 4),
+        (u64::MAX, 1, Err(INVAL), 4),
+        (WASI_FILE_MAX_BYTES, 1, Err(FBIG), 4),
+        (0, 1 << 30, Err(NOSPC), 4),
+        (1, 12_288, Err(NOSPC), 4),
+        (90, 20, Ok(0), 110),
+        (10, 10, Ok(0), 110),
+        (1, 12_287, Ok(0), 12_288),
+    ] {
+        assert_eq!(puppet.call("fd_allocate", &[fd, offset, length]), outcome);
+        assert_eq!(puppet.stat("f").unwrap()[3], size);
+    }
+    assert_eq!(puppet.contents("f").unwrap(), [&b"kept"[..], &[0; 12_284]].concat());
+    assert_eq!([other, fd].map(|fd| puppet.write(fd, &pattern(12_288))), [Err(NOSPC), Ok(12_288)]);
+    let outcomes = [key, ROOT].map(|fd| puppet.call("fd_allocate", &[fd, 0, 1]));
+    assert_eq!(outcomes, [Err(NOTSUP), Err(crate::support::BADF)]);
+}
+
+#[test]
+fn files_and_directories_have_three_times() {
+    let mut puppet = Puppet::moving(Limits::default());
+    type Action = fn(&mut Puppet) -> Result<u64, u8>;
+    // One in each nanosecond, from 1 on.
+    let actions: [(Action, &str, [u64; 3]); 9] = [
+        (|it| it.open("tmp/f", CREATE), "tmp", [0, 1, 1]),
+        (|it| it.write(5, b"x"), "tmp/f", [1, 2, 2]),
+        (|it| it.contents("tmp/f").map(|_| 0), "tmp/f", [3, 2, 2]),
+        (|it| it.call("fd_filestat_set_times", &[5, 70, 80, 4]), "tmp/f", [3, 80, 4]),
+        (|it| it.call("fd_filestat_set_times", &[5, 70, 80, 1 | 8]), "tmp/f", [70, 5, 5]),
+        (|it| it.link("tmp/f", "g"), "tmp/f", [70, 5, 6]),
+        (|it| it.rename("g", "tmp/g"), ".", [0, 7, 7]),
+        (|it| it.at("path_unlink_file", "tmp/g"), "tmp", [0, 8, 8]),
+        (|it| it.call("fd_filestat_set_times", &[ROOT, 0, 0, 2]), ".", [9, 7, 9]),
+    ];
+    for (action, path, times) in actions {
+        puppet.now += base::Duration::from_nanos(1);
+        action(&mut puppet).unwrap();
+        assert_eq!(puppet.stat(path).unwrap()[4..], times);
+    }
 }

@@ -164,17 +164,28 @@ fn under_wasmtime(name: &str) -> (Status, String) {
 
 fn compare_with_wasmtime(name: &str) {
     let expected = std::cell::LazyCell::new(|| under_wasmtime(name));
-    play(name, |owner| {
-        let (status, log) = (owner.finish(), owner.log());
-        log.lines().zip(expected.1.lines()).for_each(|(ours, theirs)| assert_eq!(ours, theirs));
-        assert_eq!((status, log), *expected);
-    });
+    play(name, |owner| assert_ends_as(owner, &expected));
+}
+
+fn assert_ends_as(owner: &mut Owner, expected: &(Status, String)) {
+    let (status, log) = (owner.finish(), owner.log());
+    log.lines().zip(expected.1.lines()).for_each(|(ours, theirs)| assert_eq!(ours, theirs));
+    assert_eq!((status, log), *expected);
 }
 
 #[test]
 #[ignore = "needs tests/guests/build"]
 fn c_programs_behave_as_under_wasmtime() {
     ["greet", "posix"].into_iter().for_each(compare_with_wasmtime);
+}
+
+#[test]
+#[ignore = "needs tests/guests/build"]
+fn random_calls_on_links_and_files_behave_as_under_wasmtime() {
+    let mut owner = Owner::start("links", "", Limits { log_bytes: 1 << 20, ..Limits::default() });
+    assert_ends_as(&mut owner, &under_wasmtime("links"));
+    assert_eq!(owner.process.status(), Status::Exited(0));
+    owner.process.check_invariants();
 }
 
 #[test]

@@ -2,11 +2,14 @@
 
 mod arguments;
 mod captures;
+mod devices;
 mod files;
 mod guests;
 mod keys;
+mod links;
 mod programs;
 mod resources;
+mod rights;
 mod snapshots;
 mod streams;
 mod support;

@@ -12,7 +12,9 @@ use wasi::{
 };
 use wasm::{Module, Trap};
 
-use crate::support::{DATA, NOSYS, PATH, Puppet, RESULT, ROOT, START, puppet_program};
+use crate::support::{
+    AGAIN, BLOCKED, DATA, LISTENER, NOSYS, PATH, Puppet, RESULT, ROOT, START, puppet_program,
+};
 
 const EXPORTS: &[u8] = b"\x02\x06memory\x02\0\x06_start\0\x01";
 const YIELD: &[u8] = b"\x01\x16wasi_snapshot_preview1\x0bsched_yield\0\x01";
@@ -86,10 +88,8 @@ fn arguments_environment_and_preopened_descriptors() {
 #[test]
 fn unsupported_functions_are_counted() {
     let mut puppet = Puppet::moving(Limits::default());
-    for name in ["fd_allocate", "fd_fdstat_set_rights", "path_link", "path_symlink", "proc_raise"] {
-        assert_eq!(puppet.call(name, &[]), Err(NOSYS));
-    }
-    assert_eq!(puppet.process.usage().unsupported_calls, 5);
+    assert_eq!([2, 15].map(|signal| puppet.call("proc_raise", &[signal])), [Err(NOSYS); 2]);
+    assert_eq!(puppet.process.usage().unsupported_calls, 2);
 }
 
 #[test]
@@ -177,4 +177,50 @@ fn a_malformed_section_of_files_is_rejected() {
     ] {
         assert_eq!(error(&entries), Some(ProgramError::Files(ImageError::Malformed)));
     }
+}
+
+#[test]
+fn a_module_for_another_host_is_told_how_to_build_it() {
+    for (from, name, remedy) in [
+        ("gojs", "runtime.wasmExit", "GOOS=wasip1"),
+        ("env", "emscripten_resize_heap", "STANDALONE_WASM"),
+        ("wbg", "__wbindgen_throw", "without wasm-bindgen"),
+        ("env", "abort", "wasi-shim"),
+        ("wasi", "thread-spawn", "without threads"),
+        ("wasi_snapshot_preview1", "sock_open", "/net/NAME"),
+        ("wasi_unstable", "fd_write", "wasm32-wasip1"),
+    ] {
+        let import = [
+            &[1, from.len() as u8],
+            from.as_bytes(),
+            &[name.len() as u8],
+            name.as_bytes(),
+            &[0, 0],
+        ];
+        let message = check(&module(&import.concat(), EXPORTS, 1)).unwrap_err().to_string();
+        assert!(message.contains(remedy), "{message}");
+    }
+}
+
+#[test]
+fn go_finds_a_running_clock_and_a_listener_that_does_not_block() {
+    for (non_blocking, errno) in [(0..3, AGAIN), (0..2, BLOCKED)] {
+        let mut puppet = Puppet::new(Limits::default());
+        assert_eq!(puppet.call("clock_time_get", &[1, 0, RESULT]), Ok(1));
+        for fd in non_blocking {
+            puppet.call("fd_fdstat_set_flags", &[fd, 4]).unwrap();
+        }
+        puppet.call("fd_prestat_get", &[LISTENER, RESULT]).unwrap();
+        assert_eq!(puppet.call("sock_accept", &[LISTENER, 0, RESULT]), Err(errno));
+    }
+}
+
+#[test]
+fn zig_can_take_the_listener_for_its_working_directory() {
+    let mut puppet = Puppet::new(Limits::default());
+    assert_eq!(puppet.call("fd_prestat_dir_name", &[LISTENER, u32::MAX.into(), 0]), Ok(0));
+    puppet.poke(PATH, b"f");
+    let fd = puppet.call("path_open", &[LISTENER, 0, PATH, 1, 1, 64, 0, 0, RESULT]).unwrap();
+    puppet.write(fd, b"x").unwrap();
+    assert_eq!(puppet.contents("f").unwrap(), b"x");
 }

@@ -102,11 +102,11 @@ fn clocks_and_timers_go_on_after_a_move_to_another_clock() {
     assert_eq!(puppet.wait(70), Ok(1));
     puppet.now = Instant::ORIGIN;
     let times = [0, 1, 4].map(|clock| read(&mut puppet, clock));
-    assert_eq!(times, [Ok((1 << 60) + 100_000_000), Ok(100_000_000), Err(INVAL)]);
+    assert_eq!(times, [Ok((1 << 60) + 100_000_000), Ok(100_000_001), Err(INVAL)]);
 
     assert_eq!(puppet.poll(&[[0, 0, 1 << 61, 1]]), Err(BLOCKED));
     puppet.process.handle_calendar(1 << 61, puppet.now);
-    assert_eq!((puppet.finish(), read(&mut puppet, 1)), (Ok(1), Ok(100_000_000)));
+    assert_eq!((puppet.finish(), read(&mut puppet, 1)), (Ok(1), Ok(100_000_001)));
 }
 
 #[test]

@@ -4,11 +4,11 @@
 use crypto::Digest;
 use wasi::{Limits, Restorer, testing};
 use wasm::Chunks;
-use wasm::SnapshotError::{Damaged, OtherModule, TooLarge, WrongChunks};
+use wasm::SnapshotError::{Damaged, Inconsistent, OtherModule, TooLarge, WrongChunks};
 
 use crate::support::{BLOCKED, CREATE, Puppet, START, TRUNCATE, pattern, puppet_program};
 
-/// With files, a stream, output, an open key and a request.
+/// With files, links, a device, a stream, output, an open key and a request.
 fn busy() -> Puppet {
     let mut puppet = Puppet::new(Limits::default());
     puppet.at("path_create_directory", "d").unwrap();
@@ -17,6 +17,8 @@ fn busy() -> Puppet {
     for fd in [1, file, fd] {
         puppet.write(fd, b"output").unwrap();
     }
+    puppet.link("d/f", "hard").unwrap();
+    puppet.open("dev/zero", 0).unwrap();
     let key = puppet.open("kv/k", CREATE | TRUNCATE).unwrap();
     assert_eq!(puppet.write(key, b"value"), Err(BLOCKED));
     puppet
@@ -101,4 +103,40 @@ fn every_damaged_byte_is_noticed_and_every_forged_one_is_harmless() {
         }
     }
     assert!(accepted > 100);
+}
+
+#[test]
+fn forged_links_and_types_are_rejected() {
+    let mut puppet = Puppet::new(Limits::default());
+    puppet.at("path_create_directory", "folder").unwrap();
+    let fd = puppet.open("plain", CREATE).unwrap();
+    puppet.call("fd_filestat_set_size", &[fd, 1 << 30]).unwrap();
+    puppet.open("empty", CREATE).unwrap();
+    assert_eq!(["first", "second"].map(|name| puppet.link("plain", name)), [Ok(0); 2]);
+    let folder = puppet.stat("folder").unwrap()[0] as u8;
+    let record = puppet.process.save_state(START).unwrap();
+    // The type and the target follow the name.
+    for (name, bytes, what) in [
+        ("second", &[3, folder][..], "link"),
+        ("second", &[4, folder], "link"),
+        ("second", &[4, folder + 3], "link"),
+        ("first", &[4, folder + 4], "link"),
+        ("first", &[4, 0], "link"),
+        ("first", &[7], "link"),
+        ("folder", &[2], "inode"),
+        ("plain", &[7], "inode"),
+        ("empty", &[7], "descriptor"),
+        ("empty", &[4, folder + 1], "descriptor"),
+    ] {
+        let mut forged = record[..record.len() - 32].to_vec();
+        let at = forged.windows(name.len()).position(|it| it == name.as_bytes()).unwrap();
+        forged[at + name.len()..][..bytes.len()].copy_from_slice(bytes);
+        forged.extend(Digest::of(&forged).0);
+        let restorer = testing::restorer_with_chunks(&mut puppet.process, puppet.limits);
+        assert_eq!(
+            restorer.finish(&forged, START).err(),
+            Some(Inconsistent(what)),
+            "{name} {bytes:?}"
+        );
+    }
 }

@@ -232,6 +232,10 @@ fn the_owner_learns_on_which_listeners_a_program_has_waited() {
     assert_eq!(puppet.call("sock_accept", &[4, 0, RESULT]), Err(BLOCKED));
     assert_eq!((awaited(&puppet), puppet.process.has_listened()), (vec![0, 1, 2], true));
     let stream = puppet.process.streams_mut().connect(1).unwrap();
+    assert_eq!(
+        [0, 1, 2, 99].map(|it| puppet.process.streams().has_backlog(it)),
+        [false, true, false, false]
+    );
     assert!(puppet.process.streams().is_in_backlog(stream));
     puppet.finish().unwrap();
     assert!(!puppet.process.streams().is_in_backlog(stream));

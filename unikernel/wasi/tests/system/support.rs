@@ -18,6 +18,7 @@ pub const FAULT: u8 = 21;
 pub const FBIG: u8 = 22;
 pub const INVAL: u8 = 28;
 pub const IO: u8 = 29;
+pub const LOOP: u8 = 32;
 pub const MFILE: u8 = 33;
 pub const NAMETOOLONG: u8 = 37;
 pub const NETDOWN: u8 = 38;
@@ -26,9 +27,11 @@ pub const NOENT: u8 = 44;
 pub const NOSPC: u8 = 51;
 pub const NOSYS: u8 = 52;
 pub const NOTEMPTY: u8 = 55;
+pub const NOTSUP: u8 = 58;
 pub const PERM: u8 = 63;
 pub const PIPE: u8 = 64;
 pub const XDEV: u8 = 75;
+pub const NOTCAPABLE: u8 = 76;
 /// Not an error number: the call has not returned.
 pub const BLOCKED: u8 = 255;
 
@@ -154,7 +157,7 @@ impl Puppet {
         self.poke(PATH, path.as_bytes());
         let rights = if flags & DIRECTORY == 0 { 2 | 64 } else { 2 };
         let length = path.len() as u64;
-        self.call("path_open", &[ROOT, 0, PATH, length, flags & 15, rights, 0, flags >> 8, RESULT])
+        self.call("path_open", &[ROOT, 1, PATH, length, flags & 15, rights, 0, flags >> 8, RESULT])
     }
 
     pub fn close(&mut self, fd: u64) -> Result<u64, u8> {
@@ -165,6 +168,25 @@ impl Puppet {
         self.poke(PATH, [old, new].concat().as_bytes());
         let length = old.len() as u64;
         self.call("path_rename", &[ROOT, PATH, length, ROOT, PATH + length, new.len() as u64])
+    }
+
+    pub fn link(&mut self, old: &str, new: &str) -> Result<u64, u8> {
+        self.poke(PATH, [old, new].concat().as_bytes());
+        let length = old.len() as u64;
+        self.call("path_link", &[ROOT, 0, PATH, length, ROOT, PATH + length, new.len() as u64])
+    }
+
+    pub fn symlink(&mut self, target: &str, path: &str) -> Result<u64, u8> {
+        self.poke(PATH, [target, path].concat().as_bytes());
+        let length = target.len() as u64;
+        self.call("path_symlink", &[PATH, length, ROOT, PATH + length, path.len() as u64])
+    }
+
+    /// The inode, type, number of links, size, and the times of access, modification and change.
+    pub fn stat(&mut self, path: &str) -> Result<[u64; 7], u8> {
+        self.poke(PATH, path.as_bytes());
+        self.call("path_filestat_get", &[ROOT, 0, PATH, path.len() as u64, DATA])?;
+        Ok([1, 2, 3, 4, 5, 6, 7].map(|index| self.word(DATA + 8 * index)))
     }
 
     pub fn seek(&mut self, fd: u64, offset: u64) {
