@@ -49,7 +49,9 @@ impl Manifests {
         let workspace = |key| strings(root.get("workspace").and_then(|table| table.get(key)));
         let (members, excluded) = (workspace("members"), workspace("exclude"));
         let mut manifests = Manifests::default();
-        for file in tree.files.iter().filter(|file| file.path.ends_with("/Cargo.toml")) {
+        // The examples of the manual are users' programs, which lie in no layer.
+        let ours = tree.files.iter().filter(|file| !file.path.starts_with("docs/"));
+        for file in ours.filter(|file| file.path.ends_with("/Cargo.toml")) {
             let table = parse(file)?;
             let Some(name) = table.get("package").and_then(|package| package.get("name")) else {
                 continue;
