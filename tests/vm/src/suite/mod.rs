@@ -53,6 +53,7 @@ mod startup;
 mod tracing;
 mod tutorial;
 mod upgrade;
+mod workloads;
 
 use std::path::Path;
 use std::time::Duration;
@@ -65,6 +66,7 @@ pub use crate::world::World;
 const NODES: [u16; 3] = [1, 2, 3];
 const SERVER: &str = "target/guests/server.wasm";
 const CHURN: &str = "target/guests/churn.wasm";
+const WORKER: &str = "target/guests/worker.wasm";
 
 /// The exit status of a test or a script for which the host lacks something. Its last line says what.
 pub const SKIPPED: i32 = 77;
@@ -111,7 +113,7 @@ fn require_file(path: &str, what: &'static str) -> Result<()> {
 }
 
 fn require_guests() -> Result<()> {
-    [SERVER, CHURN].iter().try_for_each(|file| require_file(file, "tests/guests/build"))
+    [SERVER, CHURN, WORKER].iter().try_for_each(|file| require_file(file, "tests/guests/build"))
 }
 
 fn require_root() -> Result<()> {
@@ -232,6 +234,20 @@ pub const ALL: &[Test] = &[
     full("containers-many", 120, containers::many),
     default("migration", 90, migration::moves),
     default("scheduling", 90, scheduling::places),
+    default("updates", 120, workloads::updates::cannot_hurt),
+    default("jobs", 90, workloads::jobs::run_again),
+    default("apply", 90, workloads::files::are_applied),
+    full("hangs", 90, workloads::updates::hangs),
+    full("spreading", 180, workloads::spreading::by_default),
+    full("keep-running", 180, workloads::isolation::without_majority),
+    full("busy-host", 420, workloads::isolation::busy_host),
+    full("registry", 120, workloads::registry::is_pulled),
+    full("language-rust", 900, workloads::languages::rust),
+    full("language-go", 900, workloads::languages::go),
+    full("language-c", 900, workloads::languages::c),
+    full("language-zig", 900, workloads::languages::zig),
+    full("language-javascript", 900, workloads::languages::javascript),
+    full("language-python", 900, workloads::languages::python),
     default("netio", 60, netio::numbers),
     full("captures", 60, captures::well_formed),
     default("nonsense", 40, invalid_requests::from_clients),

@@ -19,14 +19,19 @@ const SEPARATOR: char = '\x1e';
 pub fn works(world: &mut World) -> Result<()> {
     require(program::is_installed("clang"), "clang: run scripts/setup --guests")?;
     let cluster = world.cluster()?;
-    let page = with_ports(&fs::read_to_string(TUTORIAL).context(TUTORIAL)?, &cluster);
+    follow(world, &cluster, "", &fs::read_to_string(TUTORIAL).context(TUTORIAL)?)
+}
+
+/// Runs the commands of a text from the manual in one shell, after the lines of `prelude`.
+pub(super) fn follow(world: &World, cluster: &Cluster, prelude: &str, text: &str) -> Result<()> {
+    let page = with_ports(text, cluster);
     let steps = steps(&page)?;
     let lines =
         steps.iter().map(|(command, _)| format!("{{ {command}\n}} || exit; printf {SEPARATOR}\n"));
     let path = world.folder.join("output.log");
     let log = File::create(&path)?;
     let mut bash = Command::new("bash");
-    bash.args(["-o", "pipefail", "-c", &lines.collect::<String>()]);
+    bash.args(["-o", "pipefail", "-c", &format!("{prelude}{}", lines.collect::<String>())]);
     bash.env("COTERIE_CLUSTER", &cluster.name).env("no_proxy", "*");
     bash.stdout(log.try_clone()?).stderr(log).status()?;
 
@@ -65,7 +70,7 @@ fn steps(page: &str) -> Result<Vec<(&str, Vec<&str>)>> {
             None => steps.last_mut().context("output before the first command")?.1.push(line),
         }
     }
-    ensure!(!steps.is_empty(), "{TUTORIAL} has no commands");
+    ensure!(!steps.is_empty(), "the text has no commands");
     Ok(steps)
 }
 

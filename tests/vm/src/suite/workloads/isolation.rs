@@ -1,0 +1,112 @@
+//! Servers on a host without spare processor time, and on a node without a majority.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Program, wait};
+use launcher::clock;
+use serde_json::Value;
+
+use super::{expect_answer, wait_for_output, worker};
+use crate::suite::migration::WITHIN;
+use crate::suite::{NODES, World, require_guests};
+
+const BUSY_PROCESSES: usize = 12;
+const BUSY_SECONDS: u64 = 300;
+
+/// Twelve guests and twelve processes of the host only compute. Nothing restarts, and nobody is elected.
+pub fn busy_host(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let seconds = std::env::var("BUSY_SECONDS").map_or(Ok(BUSY_SECONDS), |text| text.parse())?;
+    let cluster = &world.boot(&[])?;
+    cluster.run(&worker("web", "--replicas 3"))?;
+    let before = identities(cluster)?;
+    cluster.run(&worker("compute", "--no-port --replicas 12 --cpu 200 compute"))?;
+
+    let busy = (0..BUSY_PROCESSES).map(|_| busy_process()).collect::<Result<Vec<_>>>()?;
+    let (started, mut slowest) = (clock::now(), Duration::ZERO);
+    while started.elapsed().as_secs() < seconds {
+        for node in NODES {
+            let sent = clock::now();
+            let reply = cluster.proxy(node, "web", "/").and_then(|reply| reply.ok());
+            reply.with_context(|| format!("node {node} after {:?}", started.elapsed()))?;
+            slowest = slowest.max(sent.elapsed());
+        }
+        wait::sleep(Duration::from_millis(250))?;
+    }
+    drop(busy);
+    println!("the slowest request took {slowest:?}");
+
+    let after = identities(cluster)?;
+    ensure!(after == before, "a restart or an election: {before:?} has become {after:?}");
+    let mut running = 0;
+    for node in NODES {
+        let status = cluster.json(node, "/v1/schedule")?;
+        ensure!(status["failures"] == 0 && status["lapses"] == 0, "node {node}: {status}");
+        running += cluster.running(node)?.len();
+    }
+    ensure!(running == 3 + 12, "{running} replicas run");
+    Ok(())
+}
+
+/// Linux shares the processors among sessions, so each gets its own. The runner cannot find it there, so
+/// it dies with the test.
+fn busy_process() -> Result<Program> {
+    let words = ["setpriv", "--pdeathsig", "KILL", "sh", "-c", "while :; do :; done"];
+    Ok(Program(Command::new("setsid").args(words).spawn()?))
+}
+
+/// What changes with an election, or with a restart of the server.
+fn identities(cluster: &Cluster) -> Result<Vec<Value>> {
+    let status = cluster.container(1, "web")?;
+    let replicas = status["replicas"].as_array().context("no replicas")?;
+    let fields =
+        replicas.iter().flat_map(|it| ["node", "epoch", "restarts"].map(|name| it[name].clone()));
+    let all: Vec<_> = fields.chain([cluster.raft(1)?["term"].take()]).collect();
+    ensure!(all.iter().all(Value::is_number), "a field is missing in {status}");
+    Ok(all)
+}
+
+/// Only a container that has asked for it serves without a majority. It cannot use the store meanwhile.
+pub fn without_majority(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = &world.boot(&["--append", "1:coterie.zone=edge"])?;
+    cluster.run(&worker("kept", "--label zone=edge --without-majority keep-running"))?;
+    cluster.run(&worker("usual", "--label zone=edge"))?;
+    let mut count = 0;
+    let mut goes_on = || {
+        count += 1;
+        expect_answer(cluster, "kept", "/count", &count.to_string())
+    };
+    for is_partition in [false, true] {
+        expect_answer(cluster, "usual", "/count", "1")?;
+        if is_partition {
+            cluster.partition(1, &[2, 3])?;
+        } else {
+            cluster.control_each("kill", &[2, 3])?;
+        }
+        wait::poll("the other one stops", WITHIN, Duration::from_millis(200), || {
+            goes_on()?;
+            Ok(cluster.running(1)?.len() == 1)
+        })?;
+        expect_answer(cluster, "kept", "/store", "refused")?;
+        if is_partition {
+            wait::until("the majority gives the node up", WITHIN, || {
+                Ok(cluster.container(2, "kept")?["containers"][0]["condition"] != "ready")
+            })?;
+            goes_on()?;
+            cluster.run(&["heal"])?;
+        } else {
+            cluster.up(&[])?;
+        }
+        wait::retry("both work", WITHIN, || {
+            expect_answer(cluster, "usual", "/", "")?;
+            expect_answer(cluster, "kept", "/store", "stored")
+        })?;
+        goes_on()?;
+        wait_for_output(cluster, &["ps"], "lost its")?;
+        wait_for_output(cluster, &["logs", "usual"], "lost its")?;
+    }
+    Ok(())
+}

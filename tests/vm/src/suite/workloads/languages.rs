@@ -1,0 +1,114 @@
+//! The recipes of the manual work on the nodes that it names, and their servers move under traffic.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use harness::Cluster;
+
+use super::{expect_answer, wait_for_output, worker};
+use crate::suite::mesh::load::Load;
+use crate::suite::migration::nodes_of;
+use crate::suite::{SKIPPED, World, require, require_guests, tutorial};
+
+const PAGE: &str = "docs/languages.md";
+const TOOLCHAINS: &str = "scripts/toolchains/run";
+const OUTPUT: &str = "target/examples";
+
+/// A `wasi:http` and a `wasi:cli` component, on default nodes.
+pub fn rust(world: &mut World) -> Result<()> {
+    let cluster = follow(world, "Rust", ["cargo", "version"], &[])?;
+    echoes_calls_and_moves(&cluster, "rust")
+}
+
+/// A `net/http` server on nodes of 128 MiB, and hello world on default nodes.
+pub fn go(world: &mut World) -> Result<()> {
+    let cluster = follow(world, "Go", ["go", "version"], &["--memory", "128"])?;
+    echoes_calls_and_moves(&cluster, "go")?;
+    cluster.run(&["down"])?;
+    let cluster = world.boot(&[])?;
+    cluster.run(&["run", &format!("{OUTPUT}/hello.wasm"), "--restart", "never"])?;
+    wait_for_output(&cluster, &["logs", "hello"], "hello from Go")
+}
+
+/// A server, and a job with SIMD and exceptions, on default nodes.
+pub fn c(world: &mut World) -> Result<()> {
+    moves(&follow(world, "C", ["zig", "version"], &[])?, "c")
+}
+
+/// A server that reserves far more memory than it writes, on default nodes.
+pub fn zig(world: &mut World) -> Result<()> {
+    moves(&follow(world, "Zig", ["zig", "version"], &[])?, "zig")
+}
+
+/// A `wasi:http` component on nodes of 512 MiB.
+pub fn javascript(world: &mut World) -> Result<()> {
+    let cluster = follow(world, "JavaScript", ["jco", "--version"], &["--memory", "512"])?;
+    echoes_calls_and_moves(&cluster, "javascript")
+}
+
+/// A `wasi:http` component on nodes of 512 MiB.
+pub fn python(world: &mut World) -> Result<()> {
+    let cluster = follow(world, "Python", ["componentize-py", "--version"], &["--memory", "512"])?;
+    echoes_calls_and_moves(&cluster, "python")
+}
+
+/// Runs the commands under a heading of the page, on a new cluster with these options. `probe` is a call of
+/// the compiler, which installs it.
+fn follow(world: &mut World, heading: &str, probe: [&str; 2], options: &[&str]) -> Result<Cluster> {
+    require_guests()?;
+    let status = Command::new(TOOLCHAINS).args(probe).status()?;
+    require(
+        status.code() != Some(SKIPPED),
+        "a compiler that scripts/toolchains/run cannot install here",
+    )?;
+    ensure!(status.success(), "{probe:?} has failed: {status}");
+    fs::create_dir_all(OUTPUT)?;
+
+    let page = fs::read_to_string(PAGE).context(PAGE)?;
+    let section = page.split("\n## ").find(|section| section.lines().next() == Some(heading));
+    let section = section.with_context(|| format!("{PAGE} has no section {heading}"))?;
+    let compiler = format!("{0}() {{ {TOOLCHAINS} {0} \"$@\"; }}\n", probe[0]);
+    let cluster = world.boot(options)?;
+    tutorial::follow(world, &cluster, &compiler, section)?;
+    Ok(cluster)
+}
+
+fn echoes_calls_and_moves(cluster: &Cluster, name: &str) -> Result<()> {
+    // Many times the buffers of a connection.
+    let body: String = (0..30_000).map(|number| format!("{number} ")).collect();
+    let echo = cluster.service(2, name).request("POST", "/echo", &body)?.ok()?;
+    ensure!(echo == body, "the echo differs, with {} of {} bytes", echo.len(), body.len());
+
+    cluster.run(&worker("back", "--env VERSION=behind"))?;
+    expect_answer(cluster, name, "/call/back", "behind")?;
+    let missing = cluster.proxy(1, name, "/call/nobody")?;
+    ensure!(
+        missing.status == 502 && missing.failure.is_none(),
+        "a missing service gives {missing}"
+    );
+    moves(cluster, name)?;
+    expect_answer(cluster, name, "/call/back", "behind")
+}
+
+/// The server's counter shows that it stays the same program, and gets each request once.
+fn moves(cluster: &Cluster, name: &str) -> Result<()> {
+    let first = cluster.proxy(1, name, "/")?.ok()?;
+    let first: u64 =
+        first.trim_start_matches("request ").trim_end().parse().context(first.clone())?;
+    let home = nodes_of(cluster, 1, name)?[0];
+    let load = Load::run(cluster, "GET", name, |load| {
+        for target in [home % 3 + 1, (home + 1) % 3 + 1, home] {
+            load.wait_for(10)?;
+            load.note(&format!("migration to node {target}"));
+            cluster.run(&["migrate", name, "--to", &target.to_string()])?;
+            ensure!(nodes_of(cluster, target, name)? == [target], "it has not moved");
+        }
+        load.wait_for(10)
+    })?;
+    load.ensure_no_failure()?;
+    println!("{} requests have succeeded", load.successes());
+    let snapshot = cluster.run_json(&["snapshot", name])?;
+    ensure!(snapshot["verified"] == true, "{snapshot}");
+    expect_answer(cluster, name, "/", &format!("request {}\n", first + load.successes() + 1))
+}
