@@ -98,9 +98,24 @@ pub(crate) mod op {
     pub(crate) const MEMORY_COPY: u8 = 0x20; // `b` bytes from `a` to `d`
     pub(crate) const MEMORY_FILL: u8 = 0x21; // `b` times `a` at `d`
 
+    // For Go. The accesses have 64 bits, and their addresses wrap around instead of trapping.
+    pub(crate) const LOAD_WRAPPING: u8 = 0xcd;
+    pub(crate) const STORE_WRAPPING: u8 = 0xce;
+    pub(crate) const STORE_CONST: u8 = 0xcf; // `imm` at `a` + the number `d`
+    pub(crate) const MOVE_STACK: u8 = 0xd0; // global 0 = `d` = `a` + `imm`
+    pub(crate) const PUSH: u8 = 0xd1; // global 0 = `a` = `a` - 8; then `imm` at `a`
+    pub(crate) const RESUME: u8 = 0xeb; // `d` = global 0; then to `target` unless `a` is 0
+    pub(crate) const SET_AND_BR: u8 = 0xec; // `a` = `short`; then to `target`
+
+    pub(crate) const LOAD_64: u8 = 0x29;
+    pub(crate) const STORE_64: u8 = 0x37;
     pub(crate) const I32_EQ: u8 = 0x46;
     pub(crate) const I32_NE: u8 = 0x47;
     pub(crate) const I64_EQ: u8 = 0x51;
+    pub(crate) const I32_ADD: u8 = 0x6a;
+    pub(crate) const I32_SUB: u8 = 0x6b;
+    pub(crate) const I64_ADD: u8 = 0x7c;
+    pub(crate) const I32_WRAP: u8 = 0xa7;
 
     /// The first of the eight saturating conversions.
     pub(crate) const TRUNC_SAT: u8 = 0xc5;
@@ -174,6 +189,10 @@ impl Instr {
     /// The operation, or `None` if the handler is that of a pair or of vectors.
     pub(crate) fn op(&self) -> Option<u8> {
         u8::try_from(self.handler >> 2).ok()
+    }
+
+    pub(crate) fn with_op(self, op: u8) -> Instr {
+        Instr { handler: handler_number(op, self.handler as u8 & form::ACC_IMM), ..self }
     }
 
     pub(crate) fn has_form(&self, form: u8) -> bool {

@@ -49,17 +49,22 @@ accesses! {
     Store64 0x37: u64 as u64;
     Store8 0x3a: u8 as u32;
     Store16 0x3b: u16 as u32;
+    LoadWrapping 0xcd: u64 as u64;
+    StoreWrapping 0xce: u64 as u64;
 }
 
 #[inline(always)]
-fn address(base: u64, i: &Instr) -> usize {
-    base as u32 as usize + i.imm() as usize
+fn address<A: Access>(base: u64, i: &Instr) -> usize {
+    match A::OP {
+        op::LOAD_WRAPPING | op::STORE_WRAPPING => (base as u32).wrapping_add(i.imm()) as usize,
+        _ => base as u32 as usize + i.imm() as usize,
+    }
 }
 
 handler! {
     /// `d` = the bytes at `a` + `imm`.
     Load[F, A: Access] = (A::OP, F), |m, code, s, acc, i| {
-        let address = address(first::<F>(i, s, acc), i);
+        let address = address::<A>(first::<F>(i, s, acc), i);
         let offset = address % CHUNK_BYTES;
         match m.memory.written(address / CHUNK_BYTES) {
             Some(chunk) if offset <= CHUNK_BYTES - A::BYTES => {
@@ -109,7 +114,7 @@ fn load_across<'a, A: Access>(
 handler! {
     /// The bytes at `a` + `imm` = `d`.
     Store[F, A: Access] = (A::OP, F), |m, code, s, acc, i| {
-        let address = address(first::<F>(i, s, acc), i);
+        let address = address::<A>(first::<F>(i, s, acc), i);
         let value = if F == form::ACC_VALUE { acc } else { get(s, i.d()) };
         let offset = address % CHUNK_BYTES;
         match m.memory.written_mut(address / CHUNK_BYTES) {
@@ -117,23 +122,28 @@ handler! {
                 chunk[offset..offset + A::BYTES].copy_from_slice(&value.to_le_bytes()[..A::BYTES]);
                 N::run(m, &code[1..], s, acc)
             }
-            _ => store_slowly(m, code, s, acc, A::BYTES),
+            _ => store_slowly(m, code, s, acc, operands::<A>),
         }
     }
+}
+
+/// The address, the value and the length of a store.
+fn operands<A: Access>(i: &Instr, s: &Slots) -> (usize, u64, usize) {
+    (address::<A>(get(s, i.a()), i), get(s, i.d()), A::BYTES)
 }
 
 /// A store that needs a new chunk, spans two, or traps.
 #[cold]
 #[inline(never)]
-fn store_slowly<'a>(
+pub(super) fn store_slowly<'a>(
     m: &mut Machine<'a>,
     code: &'a [Instr],
     s: &'a Slots,
     acc: u64,
-    length: usize,
+    operands: impl Fn(&Instr, &Slots) -> (usize, u64, usize),
 ) -> Exit {
-    let (i, touched) = (&code[0], m.memory.touched_chunks());
-    if let Err(why) = write(&mut m.memory, address(get(s, i.a()), i), get(s, i.d()), length) {
+    let ((address, value, length), touched) = (operands(&code[0], s), m.memory.touched_chunks());
+    if let Err(why) = write(&mut m.memory, address, value, length) {
         return trap(m, code, s, why);
     }
     let code = m.charge(code, (m.memory.touched_chunks() - touched) * fuel::CHUNK);
@@ -220,9 +230,9 @@ pub(super) const fn register_all(handlers: &mut Handlers) {
             $(register::<$handler<$access, { form::$form }>>(handlers);)*
         };
     }
-    each!(Load [SLOTS ACC] Load8 Load16 Load32 Load64);
+    each!(Load [SLOTS ACC] Load8 Load16 Load32 Load64 LoadWrapping);
     each!(Load [SLOTS ACC] I32Load8S I32Load16S I64Load8S I64Load16S I64Load32S);
-    each!(Store [SLOTS ACC ACC_VALUE] Store8 Store16 Store32 Store64);
+    each!(Store [SLOTS ACC ACC_VALUE] Store8 Store16 Store32 Store64 StoreWrapping);
     register::<MemorySize>(handlers);
     register::<Bulk<{ op::MEMORY_COPY }>>(handlers);
     register::<Bulk<{ op::MEMORY_FILL }>>(handlers);

@@ -7,6 +7,7 @@
 
 mod access;
 mod calls;
+mod go;
 mod lanes;
 mod moves;
 mod numeric;

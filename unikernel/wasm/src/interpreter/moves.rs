@@ -90,7 +90,7 @@ impl<'a> Machine<'a> {
     }
 
     #[inline(always)]
-    fn global(&mut self, index: u32) -> Option<&mut u64> {
+    pub(super) fn global(&mut self, index: u32) -> Option<&mut u64> {
         self.globals.get_mut(*self.global_addresses.get(index as usize)? as usize)
     }
 }

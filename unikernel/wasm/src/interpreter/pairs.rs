@@ -5,12 +5,15 @@
 
 use core::marker::PhantomData;
 
-use super::access::{Load, Load8, Load16, Load32, Load64, Store, Store32, Store64};
-use super::calls::{Br, BrTable, Call};
+use super::access::{
+    Load, Load8, Load16, Load32, Load64, LoadWrapping, Store, Store32, Store64, StoreWrapping,
+};
+use super::calls::{Br, BrTable, Call, ReturnValue};
+use super::go::{CallWithZero, MoveStack, Push, Resume, SetAndBr};
 use super::moves::{Const, ConstWide, CopySlot, GlobalGet, GlobalSet, Select};
 use super::numeric::{
     Branch, Compute, F32Add, F32Mul, F32Sub, F64Add, F64Mul, F64Sub, I32Add, I32And, I32Eq, I32Mul,
-    I32Ne, I32Shl, I32ShrU, I32Sub,
+    I32Ne, I32Shl, I32ShrU, I32Sub, I64Eq, I64Ne,
 };
 use super::table::{HANDLER_COUNT, Handlers, Run};
 use super::{Dispatch, Exit, Handler, Machine, Next, Slots};
@@ -93,20 +96,48 @@ groups! {
         Load<Load32, SLOTS>, Compute<F32Mul, SLOTS>, Compute<F32Mul, ACC>, Compute<F32Add, ACC>,
         Compute<F32Sub, ACC>,
     ]
+    // Go.
+    [
+        Load<Load64, SLOTS>, Load<LoadWrapping, SLOTS>, Store<Store64, SLOTS>, Store<StoreWrapping, SLOTS>,
+        Store<Store64, ACC_VALUE>, Store<StoreWrapping, ACC_VALUE>, Resume,
+    ] then [Load<Load64, SLOTS>, Load<LoadWrapping, SLOTS>, Store<StoreWrapping, SLOTS>]
+    [Load<Load64, SLOTS>] then [Store<StoreWrapping, ACC_VALUE>, Branch<I64Eq, ACC_IMM>]
+    [Branch<I64Eq, ACC_IMM>, Branch<I64Ne, ACC_IMM>] then [SetAndBr]
+    [Push] then [CallWithZero]
+    [MoveStack] then [MoveStack, ReturnValue<SLOTS>]
+    [GlobalGet] then [BrTable<SLOTS>, Load<Load32, ACC>]
 }
+
+/// For each handler, the groups in which it comes first, and those in which it comes second, as bits.
+static MEMBERS: [[u16; 2]; HANDLER_COUNT / 2] = {
+    let (mut members, mut group) = ([[0; 2]; HANDLER_COUNT / 2], 0);
+    while group < GROUPS.len() {
+        let Group { mut firsts, mut seconds } = GROUPS[group];
+        while let [first, others @ ..] = firsts {
+            members[*first as usize][0] |= 1 << group;
+            firsts = others;
+        }
+        while let [second, others @ ..] = seconds {
+            members[*second as usize][1] |= 1 << group;
+            seconds = others;
+        }
+        group += 1;
+    }
+    members
+};
 
 /// The number of the handler for two consecutive instructions, if there is one.
 pub(crate) fn pair(first: u16, second: u16) -> Option<u16> {
-    let mut start = FIRST_PAIR;
-    for Group { firsts, seconds } in GROUPS {
-        if let Some(column) = seconds.iter().position(|number| *number == second)
-            && let Some(row) = firsts.iter().position(|number| *number == first)
-        {
-            return Some((start + row * seconds.len() + column) as u16);
-        }
-        start += firsts.len() * seconds.len();
-    }
-    None
+    let common = MEMBERS.get(usize::from(first))?[0] & MEMBERS.get(usize::from(second))?[1];
+    let (earlier, [Group { firsts, seconds }, ..]) =
+        GROUPS.split_at_checked(common.trailing_zeros() as usize)?
+    else {
+        return None;
+    };
+    let start: usize = earlier.iter().map(|group| group.firsts.len() * group.seconds.len()).sum();
+    let row = firsts.iter().position(|number| *number == first)?;
+    let column = seconds.iter().position(|number| *number == second)?;
+    Some((FIRST_PAIR + start + row * seconds.len() + column) as u16)
 }
 
 pub(super) const fn register_all(handlers: &mut Handlers) {

@@ -1,7 +1,7 @@
 //! The table from an instruction's handler number to its function.
 
 use super::{
-    Dispatch, Exit, Handler, Machine, Slots, access, calls, moves, numeric, pairs, vectors,
+    Dispatch, Exit, Handler, Machine, Slots, access, calls, go, moves, numeric, pairs, vectors,
 };
 use crate::code::Instr;
 
@@ -16,6 +16,7 @@ static HANDLERS: Handlers = {
     let mut handlers: Handlers = [calls::Slow::run::<Dispatch>; HANDLER_COUNT];
     access::register_all(&mut handlers);
     calls::register_all(&mut handlers);
+    go::register_all(&mut handlers);
     moves::register_all(&mut handlers);
     numeric::register_binary(&mut handlers);
     numeric::register_comparisons(&mut handlers);

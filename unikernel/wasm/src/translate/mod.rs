@@ -311,6 +311,10 @@ impl Parser {
 
     fn custom_name(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
         match r.name()? {
+            "go:buildid" => {
+                self.stacks.is_go = true;
+                Ok(Expect::Skip { end: self.section_end })
+            }
             "name" => Ok(Expect::NameSubsection),
             FILES_SECTION if self.has_files => {
                 Err(Malformed("the section with the files is repeated"))

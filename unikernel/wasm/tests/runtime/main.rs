@@ -3,6 +3,7 @@
 mod calls;
 mod exceptions;
 mod fuel;
+mod go;
 mod large;
 mod limits;
 mod modules;

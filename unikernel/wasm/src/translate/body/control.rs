@@ -257,6 +257,7 @@ impl Body<'_> {
 
     /// Emits a branch to a block other than the function.
     fn emit_branch(&mut self, branch: Instr, block: usize) -> Result<()> {
+        let branch = self.merged(branch);
         let (pc, block) = (self.emitter.offset(), &mut self.stacks.blocks[block]);
         let target = match block.kind {
             Kind::Loop => block.start,
@@ -379,7 +380,8 @@ impl Body<'_> {
         let (params, results) = self.lists(self.module.functions[function].ty.into());
         self.check_top(params)?;
         let arguments = self.pop_settled(params.len())?;
-        self.emit_clobbering(Instr::new(op).with_x(arguments).with_imm(function as u32))?;
+        let instr = self.merged(Instr::new(op).with_x(arguments).with_imm(function as u32));
+        self.emit_clobbering(instr)?;
         self.after_call(results, op == op::TAIL_CALL)
     }
 

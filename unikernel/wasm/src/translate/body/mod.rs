@@ -6,6 +6,7 @@
 
 mod control;
 mod exceptions;
+mod go;
 mod numeric;
 mod operands;
 mod storage;
@@ -63,6 +64,10 @@ pub(super) struct Stacks {
     /// The slot whose value the accumulator holds.
     acc: Option<u8>,
     producer: Option<Producer>,
+    /// The last offset that a branch may lead to.
+    last_join: u32,
+    /// Whether the rewrites for [Go](go) apply.
+    pub(super) is_go: bool,
 }
 
 impl Stacks {

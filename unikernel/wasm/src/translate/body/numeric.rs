@@ -92,19 +92,30 @@ impl Body<'_> {
         let (count, ty, result) = signature(opcode);
         let last = self.pop_location(ty)?;
         match opcode {
-            // `eqz` is followed by `eq`.
-            0x45 | 0x50 => self.binary(opcode + 1, ty, (last, Location::Constant(0)), result),
+            0x45 | 0x50 => {
+                match self.producer_of(last).filter(|_| self.stacks.is_go).and_then(negated) {
+                    Some(opposite) => {
+                        self.retract();
+                        self.produce(opposite, Some(I32))
+                    }
+                    // `eqz` is followed by `eq`.
+                    None => self.binary(opcode + 1, ty, (last, Location::Constant(0)), result),
+                }
+            }
             // Slots are extended with zeros, so `i64.extend_i32_u` and reinterpretations do nothing.
             0xad | 0xbc..=0xbf => self.push(Some(result), last),
-            _ if count == 1 => {
-                let a = self.source(last, 0)?;
-                self.produce(self.reading(opcode, a), Some(result))
-            }
+            op::I32_WRAP if self.stacks.is_go => self.wrap(last),
+            _ if count == 1 => self.unary(opcode, last, result),
             _ => {
                 let first = self.pop_location(ty)?;
                 self.binary(opcode, ty, (first, last), result)
             }
         }
+    }
+
+    pub(super) fn unary(&mut self, opcode: u8, operand: Location, result: ValType) -> Result<()> {
+        let a = self.source(operand, 0)?;
+        self.produce(self.reading(opcode, a), Some(result))
     }
 
     fn binary(
@@ -192,6 +203,11 @@ impl Body<'_> {
             Second::Short(short) => instr.with_form(form::IMM).with_short(short),
         }
     }
+}
+
+/// The opposite of an instruction, if that is an integer comparison.
+pub(super) fn negated(instr: Instr) -> Option<Instr> {
+    Some(instr.with_op(permute(instr.op()?, NEGATED)?))
 }
 
 fn comparison(instr: Instr) -> Option<Condition> {

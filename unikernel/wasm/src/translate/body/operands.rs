@@ -20,6 +20,22 @@ pub(super) enum Location {
     /// The slot of a local that has not changed since.
     Local(u16),
     Constant(u64),
+    /// Not computed yet: a sum in 32 bits. The slot is its own, or that of a local that has not changed since.
+    Sum {
+        slot: u8,
+        addend: u32,
+    },
+}
+
+impl Location {
+    /// The slot that must not change before the operand is settled.
+    fn borrowed(self) -> Option<u16> {
+        match self {
+            Location::Local(slot) => Some(slot),
+            Location::Sum { slot, .. } => Some(slot.into()),
+            Location::Stack(_) | Location::Constant(_) => None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +69,7 @@ impl Body<'_> {
     pub(super) fn push(&mut self, ty: Option<ValType>, location: Location) -> Result<()> {
         let height = self.stacks.operands.len();
         if let Some(old) = height.checked_sub(LAZY_OPERANDS)
-            && matches!(self.stacks.operands[old].location, Location::Local(_))
+            && self.stacks.operands[old].location.borrowed().is_some()
         {
             self.settle(old)?;
         }
@@ -134,7 +150,7 @@ impl Body<'_> {
     pub(super) fn settle_locals(&mut self, only: Option<u16>) -> Result<()> {
         let count = self.stacks.operands.len();
         for height in count.saturating_sub(LAZY_OPERANDS)..count {
-            if let Location::Local(slot) = self.stacks.operands[height].location
+            if let Some(slot) = self.stacks.operands[height].location.borrowed()
                 && only.is_none_or(|only| only == slot)
             {
                 self.settle(height)?;
@@ -147,6 +163,12 @@ impl Body<'_> {
     pub(super) fn emit(&mut self, instr: Instr) -> Result<()> {
         self.stacks.producer = None;
         self.emitter.push(self.budget, instr)
+    }
+
+    /// As [`Body::emit`], for one that may [merge](Body::merged) with the last.
+    pub(super) fn emit_merged(&mut self, instr: Instr) -> Result<()> {
+        let instr = self.merged(instr);
+        self.emit(instr)
     }
 
     /// Emits an instruction after which the accumulator is unknown.
@@ -214,6 +236,10 @@ impl Body<'_> {
                     _ => self.move_slots(to, from, 1),
                 }
             }
+            Location::Sum { slot, addend } => self.emit_into(
+                to,
+                self.reading(op::I32_ADD, slot).with_form(form::IMM).with_imm(addend),
+            ),
             Location::Constant(bits) => {
                 let instr = match u32::try_from(bits) {
                     Ok(imm) => Instr::new(op::CONST).with_imm(imm),
@@ -256,6 +282,7 @@ impl Body<'_> {
     /// Notes that branches arrive at the next instruction, and returns its address.
     pub(super) fn join(&mut self) -> u32 {
         (self.stacks.acc, self.stacks.producer) = (None, None);
-        self.emitter.offset()
+        self.stacks.last_join = self.emitter.offset();
+        self.stacks.last_join
     }
 }

@@ -69,7 +69,7 @@ impl Body<'_> {
         self.module.globals[index].slots().rev().try_for_each(|slot| {
             let location = self.pop_location(ty.value)?;
             let a = self.source(location, 0)?;
-            self.emit(self.reading(op::GLOBAL_SET, a).with_imm(slot as u32))
+            self.emit_merged(self.reading(op::GLOBAL_SET, a).with_imm(slot as u32))
         })
     }
 
@@ -112,15 +112,18 @@ impl Body<'_> {
 
     pub(super) fn load(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
         let (ty, op, offset) = self.access(r, opcode)?;
-        let (a, offset) = self.address(offset)?;
+        let (op, (a, offset)) = self.access_at(op, offset)?;
         self.produce(self.reading(op, a).with_imm(offset), Some(ty))
     }
 
     pub(super) fn store(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
         let (ty, op, offset) = self.access(r, opcode)?;
         let value = self.pop_location(ty)?;
-        let address = self.address(offset)?;
-        self.emit_store(op, address, value)
+        let (op, address) = self.access_at(op, offset)?;
+        match self.constant_store(op, address, value) {
+            Some(instr) => self.emit_merged(instr),
+            None => self.emit_store(op, address, value),
+        }
     }
 
     pub(super) fn emit_store(

@@ -8,9 +8,9 @@ use wasm::{ExternType, Limits, Module};
 const STEPS: u32 = 300;
 
 /// A valid module that ends, and imports only functions.
-pub fn module(prng: &mut Prng) -> Vec<u8> {
+pub fn module(prng: &mut Prng, has_exceptions: bool) -> Vec<u8> {
     loop {
-        let config = config(prng);
+        let config = config(prng, has_exceptions);
         let length = 1 << prng.between(6, 11);
         let noise: Vec<_> = (0..length).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
         let Ok(mut module) = wasm_smith::Module::new(config, &mut Unstructured::new(&noise)) else {
@@ -20,6 +20,9 @@ pub fn module(prng: &mut Prng) -> Vec<u8> {
         let mut binary = module.to_bytes();
         if prng.chance(1, 4) {
             binary = with_more_locals(&binary, prng);
+        }
+        if prng.chance(1, 4) {
+            binary.splice(8..8, *b"\0\x0b\x0ago:buildid");
         }
         // If it is rejected, the comparison reports that.
         let imports_functions = |module: Module| {
@@ -31,15 +34,14 @@ pub fn module(prng: &mut Prng) -> Vec<u8> {
     }
 }
 
-fn config(prng: &mut Prng) -> wasm_smith::Config {
+fn config(prng: &mut Prng, has_exceptions: bool) -> wasm_smith::Config {
     wasm_smith::Config {
         compact_imports_enabled: false,
-        exceptions_enabled: false,
-        extended_const_enabled: false,
+        exceptions_enabled: has_exceptions,
         gc_enabled: false,
         memory64_enabled: false,
         relaxed_simd_enabled: false,
-        simd_enabled: false,
+        simd_enabled: prng.chance(1, 2),
         threads_enabled: false,
         wide_arithmetic_enabled: false,
         export_everything: true,

@@ -19,7 +19,7 @@ use base::Prng;
 use wasm::{ExternType, Limits, Module, Problem, Trap, ValType, Value};
 
 /// The visible results of a call, or its trap.
-type Ending = Result<Vec<u64>, Trap>;
+type Ending = Result<Vec<u128>, Trap>;
 
 struct Call {
     name: String,
@@ -30,8 +30,8 @@ struct Call {
 struct Observed {
     /// Of the instantiation, and of each call.
     endings: Vec<Ending>,
-    host_calls: Vec<Vec<u64>>,
-    globals: Vec<u64>,
+    host_calls: Vec<Vec<u128>>,
+    globals: Vec<u128>,
     memory: Vec<u8>,
 }
 
@@ -47,16 +47,20 @@ struct Totals {
 }
 
 /// What can be compared of a value: of a reference, only whether it is null.
-fn visible(value: Value) -> u64 {
+fn visible(value: Value) -> u128 {
     match value {
-        Value::FuncRef(reference) | Value::ExternRef(reference) => (reference != 0).into(),
-        number => number.to_bits(),
+        Value::FuncRef(reference) | Value::ExternRef(reference) | Value::ExnRef(reference) => {
+            (reference != 0).into()
+        }
+        Value::V128([low, high]) => u128::from(high) << 64 | u128::from(low),
+        number => number.to_bits().into(),
     }
 }
 
 fn random_values(prng: &mut Prng, types: &[ValType]) -> Vec<Value> {
     let value = |ty: &ValType| match ty {
-        ValType::FuncRef | ValType::ExternRef => Value::from_bits(*ty, 0),
+        ValType::FuncRef | ValType::ExternRef | ValType::ExnRef => Value::from_bits(*ty, 0),
+        ValType::V128 => Value::V128([prng.next_u64(), prng.next_u64()]),
         _ => Value::from_bits(*ty, (prng.next_u64() as i64 >> prng.below(64)) as u64),
     };
     types.iter().map(value).collect()
@@ -74,7 +78,7 @@ fn assert_same(ours: &Observed, other: &Observed, who: &str) {
     assert!(ours == other, "the memory differs from {who}");
 }
 
-fn compare_runs(binary: &[u8], prng: &mut Prng, totals: &mut Totals) {
+fn compare_runs(binary: &[u8], has_exceptions: bool, prng: &mut Prng, totals: &mut Totals) {
     let module = Rc::new(Module::translate(binary, &Limits::default()).unwrap());
     let calls = module.exports().filter_map(|export| {
         let ExternType::Function(ty) = export.ty else { return None };
@@ -86,7 +90,9 @@ fn compare_runs(binary: &[u8], prng: &mut Prng, totals: &mut Totals) {
     let observed = whole.observe(&calls);
     assert_same(&observed, &sliced.observe(&calls), "the run in slices");
     assert_eq!(whole.instance.digest(), sliced.instance.digest(), "slices change the state");
-    assert_same(&observed, &reference::observe(binary, &module, &calls), "wasmi");
+    if !has_exceptions {
+        assert_same(&observed, &reference::observe(binary, &module, &calls), "wasmi");
+    }
     let returned = observed.endings[1..].iter().flatten().count();
     totals.calls_returned += returned;
     totals.calls_trapped += observed.endings.len() - 1 - returned;
@@ -101,7 +107,9 @@ fn compare_validation(binary: &[u8], prng: &mut Prng, totals: &mut Totals) {
     *byte = if prng.chance(1, 2) { prng.next_u64() as u8 } else { *byte ^ 1 << prng.below(3) };
     let ours = Module::translate(&mutant, &Limits::default()).map_err(|error| error.problem);
     let theirs = wasmi::Module::validate(&reference::engine(), &mutant);
-    if !matches!(ours, Err(Problem::TooLarge { .. })) {
+    let needs_exceptions =
+        theirs.as_ref().is_err_and(|error| error.to_string().contains("exception"));
+    if !needs_exceptions && !matches!(ours, Err(Problem::TooLarge { .. })) {
         assert_eq!(ours.is_ok(), theirs.is_ok(), "validation: {ours:?}, but wasmi: {theirs:?}");
     }
     totals.valid_mutants += u64::from(ours.is_ok());
@@ -117,12 +125,14 @@ fn main() -> ExitCode {
     let mut totals = Totals::default();
     for seed in first..first + count {
         let mut prng = Prng::new(seed);
-        let binary = generate::module(&mut prng);
+        // wasmi has none, so such modules are only compared with themselves.
+        let has_exceptions = prng.chance(1, 8);
+        let binary = generate::module(&mut prng, has_exceptions);
         if let Some(file) = arguments.get(3) {
             std::fs::write(file, &binary).unwrap();
         }
         let compare = AssertUnwindSafe(|| {
-            compare_runs(&binary, &mut prng, &mut totals);
+            compare_runs(&binary, has_exceptions, &mut prng, &mut totals);
             compare_validation(&binary, &mut prng, &mut totals);
         });
         if catch_unwind(compare).is_err() {

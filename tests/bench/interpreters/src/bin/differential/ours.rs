@@ -18,7 +18,7 @@ pub struct Run {
     prng: Option<Prng>,
     /// The target of a copy that is in progress.
     copy: Option<Restorer>,
-    host_calls: Vec<Vec<u64>>,
+    host_calls: Vec<Vec<u128>>,
     pub snapshots: u64,
 }
 
@@ -45,7 +45,7 @@ impl Run {
                         observed.memory = vec![0; self.instance.memory().size() as usize];
                         self.instance.memory().read(0, &mut observed.memory).unwrap();
                     }
-                    ExternType::Function(_) | ExternType::Table(_) => {}
+                    ExternType::Function(_) | ExternType::Table(_) | ExternType::Tag(_) => {}
                 }
             }
         }

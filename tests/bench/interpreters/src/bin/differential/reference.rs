@@ -9,7 +9,7 @@ use crate::{Call, Observed, host_results};
 /// An engine for the features that we have.
 pub fn engine() -> Engine {
     let mut config = wasmi::Config::default();
-    config.wasm_multi_memory(false).wasm_extended_const(false);
+    config.wasm_multi_memory(false).wasm_relaxed_simd(false);
     Engine::new(config.compilation_mode(wasmi::CompilationMode::Eager))
 }
 
@@ -21,18 +21,20 @@ fn to_wasmi(value: Value) -> Val {
         Value::F64(bits) => Val::F64(F64::from_bits(bits)),
         Value::FuncRef(_) => Val::default_for_ty(wasmi::ValType::FuncRef),
         Value::ExternRef(_) => Val::default_for_ty(wasmi::ValType::ExternRef),
+        Value::V128(_) => Val::V128(crate::visible(value).into()),
+        Value::ExnRef(_) => unreachable!("wasmi has no exceptions"),
     }
 }
 
-fn visible(value: &Val) -> u64 {
+fn visible(value: &Val) -> u128 {
     match value {
         Val::I32(value) => (*value as u32).into(),
-        Val::I64(value) => *value as u64,
+        Val::I64(value) => (*value as u64).into(),
         Val::F32(value) => value.to_bits().into(),
-        Val::F64(value) => value.to_bits(),
+        Val::F64(value) => value.to_bits().into(),
         Val::FuncRef(reference) => (!reference.is_null()).into(),
         Val::ExternRef(reference) => (!reference.is_null()).into(),
-        Val::V128(_) => unreachable!("SIMD is disabled"),
+        Val::V128(value) => value.as_u128(),
     }
 }
 
@@ -58,7 +60,7 @@ fn trap(error: wasmi::Error) -> Trap {
 pub fn observe(binary: &[u8], ours: &wasm::Module, calls: &[Call]) -> Observed {
     let engine = engine();
     let module = wasmi::Module::new(&engine, binary).unwrap();
-    let mut store = Store::new(&engine, Vec::<Vec<u64>>::new());
+    let mut store = Store::new(&engine, Vec::<Vec<u128>>::new());
     let imports = module.imports().zip(0..).map(|(import, index)| {
         let types: Vec<ValType> = ours.function_type(index).unwrap().results.to_vec();
         let ty = import.ty().func().unwrap().clone();
