@@ -105,14 +105,14 @@ impl<'a> Archive<'a> {
 }
 
 fn widest_limits() -> Limits {
-    let defaults = wasm::Limits::default();
     Limits {
         runtime: wasm::Limits {
             translated_bytes: 1 << 30,
             memory_bytes: 1 << 32,
             touched_bytes: 1 << 32,
-            call_depth: defaults.stack_bytes / 8,
-            ..defaults
+            stack_bytes: 1 << 24,
+            call_depth: 1 << 20,
+            ..wasm::Limits::default()
         },
         cpu: None,
         bandwidth: None,

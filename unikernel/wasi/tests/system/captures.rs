@@ -91,3 +91,24 @@ fn a_file_of_release_0_2_0_is_resumed() {
     puppet.link("tmp/f", "g").unwrap();
     assert_eq!(["g", "kept"].map(|it| puppet.contents(it).unwrap()).concat(), b"old!image");
 }
+
+#[test]
+fn a_file_with_the_largest_stack_of_a_node_is_restored() {
+    // `_start` has 100 locals, and calls itself.
+    let binary = testing::binary(&[
+        (1, b"\x01\x60\0\0"),
+        (3, b"\x01\0"),
+        (5, b"\x01\0\x01"),
+        (7, b"\x02\x06memory\x02\0\x06_start\0\0"),
+        (10, b"\x01\x06\x01\x64\x7e\x10\0\x0b"),
+    ]);
+    let runtime = wasm::Limits { stack_bytes: 1 << 20, ..wasm::Limits::default() };
+    let config = Config { limits: Limits { runtime, ..Limits::default() }, ..Config::default() };
+    let mut puppet = Puppet::of(testing::program(&binary), &config);
+    while puppet.process.stack_trace().count() < 1_000 {
+        assert_eq!(puppet.process.run(1_000, START), wasi::Status::Runnable);
+    }
+    let parts = capture(&mut puppet, |_| {}).0.concat();
+    let restored = Archive::new(&binary, &parts).unwrap().restore(START).unwrap();
+    assert_eq!(restored.stack_trace().count(), puppet.process.stack_trace().count());
+}
