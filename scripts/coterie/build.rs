@@ -5,6 +5,8 @@
 //! | none, or `build` | is built from a copy of the sources, and embedded | `cargo install --git` |
 //! | an absolute path | this file is embedded | `scripts/package` |
 //! | `checkout` | is built in the checkout when a command needs it | `.cargo/config.toml` |
+//!
+//! The adapter for components comes the same way, from the file `coterie-adapter.wasm` beside the image.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -12,8 +14,16 @@ use std::process::{Command, ExitCode};
 use std::{env, fs, io};
 
 /// What the image is built from.
-const SOURCES: [&str; 7] =
-    ["Cargo.toml", "apps", "drivers", "images", "scripts/image", "scripts/tools.sh", "unikernel"];
+const SOURCES: [&str; 8] = [
+    "Cargo.toml",
+    "apps",
+    "drivers",
+    "images",
+    "scripts/component",
+    "scripts/image",
+    "scripts/tools.sh",
+    "unikernel",
+];
 
 /// The beginnings of the variables that describe the build for the host. They would override the image's own
 /// configuration.
@@ -43,6 +53,7 @@ fn provide() -> Result<()> {
     println!("cargo::rerun-if-env-changed=COTERIE_IMAGE");
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../..").canonicalize()?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
+    fs::write(out.join("adapter.wasm"), "")?;
     let source = match env::var("COTERIE_IMAGE").as_deref().unwrap_or("build") {
         "checkout" => format!("Source::Checkout({root:?})"),
         "build" => embed(&build(&root, &out.join("sources"))?, &out)?,
@@ -95,6 +106,13 @@ fn embed(image: &Path, out: &Path) -> Result<String> {
     if !image.is_absolute() || !image.is_file() {
         let expected = "'build', 'checkout' or the absolute path of an image";
         return Err(format!("COTERIE_IMAGE is '{}': expected {expected}", image.display()).into());
+    }
+    let adapter = image.with_file_name("coterie-adapter.wasm");
+    if adapter.exists() {
+        if !adapter.starts_with(out) {
+            println!("cargo::rerun-if-changed={}", adapter.display());
+        }
+        fs::copy(adapter, out.join("adapter.wasm"))?;
     }
     let (debug, symbols) = (image.with_added_extension("debug"), out.join("symbols"));
     if debug.exists() {

@@ -1,7 +1,8 @@
-//! The commands that concern the installation rather than a cluster.
+//! The commands that concern the installation rather than a cluster, and its adapter for components.
 
 use std::process::ExitCode;
 
+use anyhow::{Context, ensure};
 use launcher::cluster::doctor;
 use launcher::cluster::state::Folder;
 
@@ -32,4 +33,30 @@ impl Command {
             Self::Manual => print(&manual::page()?),
         }
     }
+}
+
+/// Turns a component into a core module. Anything else is returned as it is.
+pub(crate) fn core_module(binary: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+    if component::is_component(&binary) {
+        component::join(&binary, &adapter()?)
+    } else {
+        Ok(binary)
+    }
+}
+
+/// In a checkout, it is built when it is first needed.
+fn adapter() -> anyhow::Result<Vec<u8>> {
+    let Ok(root) = launcher::image::root() else {
+        let embedded = include_bytes!(concat!(env!("OUT_DIR"), "/adapter.wasm")).to_vec();
+        ensure!(
+            !embedded.is_empty(),
+            "this program has no adapter for components: run 'scripts/image --adapter' before building it"
+        );
+        return Ok(embedded);
+    };
+    let mut script = std::process::Command::new(root.join("scripts/image"));
+    let status = script.arg("--adapter").stdout(std::io::stderr()).status();
+    let status = status.context("cannot run scripts/image")?;
+    ensure!(status.success(), "cannot build the adapter: scripts/image failed ({status})");
+    std::fs::read(root.join("target/coterie-adapter.wasm")).context("cannot read the adapter")
 }

@@ -14,6 +14,7 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
     ("drivers/vswitch/tests/switch/guest.rs", "the other side of the same"),
     ("images/node/image/src/", "the entry point, and devices at addresses that are found"),
     ("images/pktgen/image/src/", "the entry point"),
+    ("scripts/component/adapter/", "it shares a memory with a component, inside their sandbox"),
     ("scripts/launcher/src/cluster/network/bridge.rs", "a TAP device is made by an ioctl"),
     (
         "scripts/launcher/src/cluster/process.rs",

@@ -1,0 +1,62 @@
+//! WASI 0.2 on top of WASI preview 1. The crate `component` joins this module with those of a component, the
+//! guest, so all of its state is in the program's memory and part of a snapshot.
+//!
+//! A guest that breaks a rule of an interface traps, as the specification demands. Here that is a panic.
+#![no_std]
+
+extern crate alloc;
+
+mod abi;
+mod channel;
+mod cli;
+mod filesystem;
+mod handles;
+mod heap;
+mod http;
+mod io;
+mod joiner;
+mod memory;
+mod sockets;
+mod system;
+mod wait;
+
+use core::cell::{RefCell, RefMut};
+
+/// A static variable.
+struct Global<T>(RefCell<T>);
+
+// SAFETY: a program has one thread.
+unsafe impl<T> Sync for Global<T> {}
+
+impl<T> Global<T> {
+    const fn new(value: T) -> Global<T> {
+        Global(RefCell::new(value))
+    }
+
+    #[inline(always)]
+    fn get(&self) -> RefMut<'_, T> {
+        self.0.borrow_mut()
+    }
+}
+
+abi::exports! { "adapter":
+    "run"() -> () {
+        start();
+        cli::exit(joiner::run())
+    }
+    "serve"() -> () {
+        start();
+        http::serve()
+    }
+}
+
+fn start() {
+    system::find_preopens();
+    joiner::instantiate();
+}
+
+#[panic_handler]
+fn panic(info: &core::panic::PanicInfo<'_>) -> ! {
+    system::log(info.message().as_str().unwrap_or("internal error"));
+    core::arch::wasm32::unreachable()
+}
