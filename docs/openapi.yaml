@@ -728,6 +728,7 @@ paths:
     get:
       summary: The output of a replica
       parameters:
+        - {name: previous, in: query, schema: {type: boolean}}
         - {name: replica, in: query, schema: {type: integer}}
         - {name: from, in: query, schema: {type: integer}}
       responses:
@@ -764,6 +765,36 @@ paths:
           description: OK
           content:
             application/json: {schema: {$ref: "#/components/schemas/MigrationResult"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/restart:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: Restarts all replicas in turn or one of them, or runs a finished job again
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: replica, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/scale:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: Sets the number of replicas
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [replicas]
+              properties:
+                replicas: {type: integer}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
         default: {$ref: "#/components/responses/Error"}
   /v1/groups:
     get:
@@ -1443,6 +1474,8 @@ components:
         ready: {type: integer}
         wanted: {type: integer}
         problem: {type: string, nullable: true}
+        advice: {type: string, nullable: true}
+        failed_replica: {type: string, nullable: true}
     Replica:
       type: object
       required: [replica, node, revision, phase, restarts, last_exit, gpus, moving_to]
@@ -1453,6 +1486,7 @@ components:
         phase: {type: string}
         restarts: {type: integer}
         last_exit: {type: string, nullable: true}
+        last_exit_at: {type: string, nullable: true}
         gpus: {type: string, nullable: true}
         moving_to: {type: integer, nullable: true}
     ScheduleNodes:
@@ -1533,6 +1567,7 @@ components:
         digest: {type: string}
         size_bytes: {type: integer}
         nodes: {type: string}
+        code_bytes: {type: integer}
     Change:
       description: A dry run has further fields, which say where replicas would go.
       type: object

@@ -110,10 +110,10 @@ interface Reports {
   "/v1/containers": {
     containers: (Texts<"name" | "image" | "condition"> &
       Numbers<"revision" | "ready" | "wanted"> &
-      MaybeTexts<"problem">)[];
+      MaybeTexts<"problem" | "advice">)[];
     replicas: (Texts<"replica" | "phase"> &
       Numbers<"node" | "revision" | "restarts"> &
-      MaybeTexts<"last_exit"> &
+      MaybeTexts<"last_exit" | "last_exit_at"> &
       MaybeNumbers<"moving_to">)[];
   };
   "/v1/schedule/migrations": { in_progress: Migration[]; ended: Migration[] };

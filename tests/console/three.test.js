@@ -165,6 +165,11 @@ test("a container is migrated", async () => {
   await shows(page.getByRole("list", { name: `Replicas on node ${node}` }), "hello/1");
 });
 
+test("a replica is restarted, and shows why", async () => {
+  await button(page, "Restart hello/2").click();
+  await shows(row(page, "Replicas", "hello/2"), /healthy.*was restarted on request\s+\d/s);
+});
+
 test("the log of a chosen node is filtered", async () => {
   await visit(page, "node-log");
   await field("Read from").selectOption("2");

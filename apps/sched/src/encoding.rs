@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use base::codec::{Codec, DecodeError, Decoded, Writer};
 
-/// The first byte of every command, snapshot and message.
+/// The first byte of every command and message, and of a snapshot without extensions.
 const FORMAT: u8 = 2;
 
 pub(crate) fn encode(value: &impl Codec) -> Vec<u8> {

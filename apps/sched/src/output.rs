@@ -8,7 +8,7 @@ use base::{Duration, Instant};
 use crypto::Digest;
 
 use crate::message::Message;
-use crate::state::{Command, Revision};
+use crate::state::{Command, Exit, Revision};
 use crate::status::Counters;
 use crate::{Epoch, NodeKey, ReplicaId, encoding};
 
@@ -47,13 +47,14 @@ pub enum Output {
     },
     /// This node owns the program that it has received.
     Resume { epoch: Epoch },
-    /// Register it in the mesh: it is healthy for the first time since its start.
+    /// Register it in the mesh: it listens and is healthy, for the first time since its start or adoption.
     Register { replica: ReplicaId, epoch: Epoch },
     /// Remove it from the mesh, and tell when its connections have ended.
     Drain { replica: ReplicaId, epoch: Epoch },
     /// Discard it at once, remove it from the mesh, and tell nothing more about it. Every `Start` is followed
-    /// by one `Stop`, even if the program has ended by itself.
-    Stop { replica: ReplicaId, epoch: Epoch },
+    /// by one `Stop`, even if the program has ended by itself. There is a `reason` if the scheduler ends a
+    /// program that is still wanted.
+    Stop { replica: ReplicaId, epoch: Epoch, reason: Option<Exit> },
     /// Fetch, verify and store an image. [`crate::Scheduler::handle_image`] must follow.
     FetchImage { digest: Digest, size_bytes: u32, from: NodeKey },
     /// Delete the copy of an image.

@@ -19,6 +19,9 @@ pub enum Bug {
     ResumeWithoutLog,
     RestartWhileMigrating,
     ConclusionEpochIgnored,
+    EveryReplicaKept,
+    CodeNotCounted,
+    ListenerIgnored,
 }
 
 #[cfg(feature = "testing")]

@@ -93,6 +93,11 @@ impl Scheduler {
         }
     }
 
+    /// See [`State::set_clock_offset_ms`].
+    pub fn handle_clock_offset(&mut self, offset_ms: i64) {
+        self.state.set_clock_offset_ms(offset_ms);
+    }
+
     fn handle_state_change(&mut self) {
         self.agent.handle_state_change();
         self.has_input = true;
@@ -121,7 +126,7 @@ impl Scheduler {
     pub fn handle_message(&mut self, from: NodeKey, message: &[u8], now: Instant) {
         match encoding::decode(message) {
             Ok(Message::Renew { session, sent }) => {
-                self.controller.handle_renewal(&self.state, from, session, sent, &self.outbox);
+                self.controller.handle_renewal(&self.state, from, session, sent, &self.outbox, now);
             }
             Ok(Message::Grant { session, sent }) => {
                 self.agent.handle_grant(session, Instant::from_nanos(sent), now);
@@ -183,6 +188,11 @@ impl Scheduler {
     /// after a pause, the lease may be over before any timeout was handled.
     pub fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
         self.agent.may_run(epoch, now)
+    }
+
+    /// Whether this node has a lease. Without one, only replicas with `keep_running` may execute.
+    pub fn has_lease(&self, now: Instant) -> bool {
+        self.agent.has_lease(now)
     }
 
     /// Whether this start of the node owns the epoch, and its replica is not migrating. Then the replica has

@@ -6,8 +6,9 @@ use base::Duration;
 
 use crate::controller::admission::Numbers;
 use crate::controller::placement::Draft;
+use crate::explain::Shortage;
 use crate::spec::ImageReference;
-use crate::state::{Container, Failure, Pending, Replica, State};
+use crate::state::{Container, Failure, Former, Pending, Replica, State};
 use crate::{Name, ReplicaId};
 
 /// The scheduler of one node.
@@ -90,8 +91,12 @@ pub struct ContainerStatus {
     pub unplaced: u16,
     /// Why the next of those cannot get one.
     pub pending: Option<Pending>,
+    /// What it lacks.
+    pub shortage: Option<Shortage>,
     /// Why its last update was rolled back.
     pub failure: Option<Failure>,
+    /// See [`Container::failed_replica`].
+    pub failed_replica: Option<Former>,
     /// Its replicas of all revisions.
     pub replicas: Vec<(ReplicaId, Replica)>,
 }
@@ -112,10 +117,11 @@ fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> 
     let (target, wanted, ready) =
         (container.target(), container.policy.replicas, container.ready());
     let unplaced = container.unplaced();
-    let pending = || {
-        let next = Numbers::new(state.room(), name, container, &[]).next()?;
+    let next =
+        (unplaced > 0).then(|| Numbers::new(state.room(), name, container, &[]).next()).flatten();
+    let pending = |next| {
         let lack = || state.lack_of_members(target).map(|(_, missing)| Pending::Gang { missing });
-        room.obstacle(&next, target).or_else(lack)
+        room.obstacle(next, target).or_else(lack)
     };
     let condition = match container.update {
         _ if container.is_deleted => Condition::Deleting,
@@ -132,7 +138,9 @@ fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> 
         wanted,
         ready,
         unplaced,
-        pending: (unplaced > 0).then(pending).flatten(),
+        pending: next.as_ref().and_then(pending),
+        shortage: next.as_ref().and_then(|next| Shortage::of(state, next, container)),
+        failed_replica: container.failed_replica(),
         failure: container.failure,
         replicas: container.replicas.iter().map(|(number, it)| (id(*number), **it)).collect(),
     }

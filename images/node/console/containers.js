@@ -52,7 +52,7 @@ function containerTable(rows) {
       "#Ready": (it) => `${it.ready} of ${it.wanted}`,
       "#Revision": (it) => it.revision,
       Image: ({ image }) => h("span.data", { title: image }, image.replace(/(sha256:.{12}).*/, "$1")),
-      Problem: (it) => it.problem,
+      Problem: (it) => [it.problem, it.advice && `; ${it.advice}`],
     },
   );
 }
@@ -91,12 +91,24 @@ function replicaTable(rows) {
       Replica: (it) => data(it.replica),
       Node: (it) => [nodeName(it.node), it.moving_to && ` → ${nodeName(it.moving_to)}`],
       Phase: (it) => badge(it.moving_to ? "migrating" : it.phase),
-      Action: migrateButton,
+      Action: (it) => [migrateButton(it), " ", restartButton(it)],
       "#Revision": (it) => it.revision,
       "#Restarts": (it) => count(it.restarts),
       "Last exit": (it) => it.last_exit,
+      When: (it) => it.last_exit_at && new Date(it.last_exit_at).toLocaleString(),
     },
   );
+}
+
+/** @param {Replica} it */
+function restartButton({ replica, phase }) {
+  const [name, number] = replica.split("/");
+  if (["draining", "nominated", "reserved"].includes(phase)) return null;
+  return action("Restart", `Restart ${replica}`, async () => {
+    const path = `/v1/containers/${name}/restart${queryString({ replica: number })}`;
+    await request(source(), path, { method: "POST" });
+    return `${replica} restarts.`;
+  });
 }
 
 /** @param {Replica} it */

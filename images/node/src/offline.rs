@@ -141,9 +141,14 @@ impl Replay {
         command: &Bytes,
     ) -> Result<Outcome, String> {
         let (mut is_known, store_bytes) = (true, self.machine.memory_bytes() as u64);
+        let clock_offset_ms = self.machine.sessions().clock_offset_ms();
         let applied = self.machine.apply_named(index, command, |clock_ms, index, command| {
-            let result =
-                self.services.apply(id, command, Position { index, clock_ms }, store_bytes);
+            let result = self.services.apply(
+                id,
+                command,
+                Position { index, clock_ms, clock_offset_ms },
+                store_bytes,
+            );
             is_known = result.is_some();
             result.unwrap_or(kv::Reply::Nil.into())
         });

@@ -32,7 +32,8 @@ pub(crate) const SERVICES: &[&Definition] = &[
 /// a state machine.
 pub(crate) const VERSION: u32 = {
     assert!(mesh_service::VERSION >= replica::members::VERSION);
-    let (mut newest, mut service) = (mesh_service::VERSION, 0);
+    assert!(containers_service::VERSION >= mesh_service::VERSION);
+    let (mut newest, mut service) = (containers_service::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

@@ -50,6 +50,8 @@ pub struct Position {
     pub index: LogIndex,
     /// The time of the cluster's clock in milliseconds, which is the same on all nodes and never decreases.
     pub clock_ms: u64,
+    /// The time since 1970 is so far ahead of that, which is also the same on all nodes.
+    pub clock_offset_ms: i64,
 }
 
 /// Static description of a state machine.

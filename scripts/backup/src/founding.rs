@@ -6,7 +6,7 @@ use std::io::{Read, Seek};
 use anyhow::{Context, ensure};
 use base::limits::SCHED_IMAGE_COPIES;
 use base::{ClusterId, LogIndex, NodeId, Term};
-use blobs::BLOCK_BYTES;
+use blobs::blocks_for;
 use crypto::{Hasher, KEY_BYTES, Keyring, SigningKey};
 use ledger_service::Region;
 use node::Identity;
@@ -107,7 +107,11 @@ impl<R: Read + Seek> Backup<R> {
         let images = shape.images().map(|partition| Images::open(&mut empty, partition));
         let (slots, blocks) = images.transpose()?.map_or((0, 0), Images::room);
         let mut disks = vec![(blocks, Vec::new()); shape.nodes.into()];
-        let sizes = self.manifest.images.iter().map(|it| it.bytes.div_ceil(BLOCK_BYTES as u64));
+        let sizes = self
+            .manifest
+            .images
+            .iter()
+            .map(|it| blocks_for(it.bytes.try_into().unwrap_or(u32::MAX)) as u64);
         let mut images: Vec<(u64, usize)> = sizes.zip(0..).collect();
         images.sort_unstable_by(|one, other| other.cmp(one));
         for copy in 0..SCHED_IMAGE_COPIES {

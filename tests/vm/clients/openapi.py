@@ -161,6 +161,8 @@ def containers(cluster, module):
     owner = cluster.ask("post", "/v1/containers/web/migrate")["to"]
     cluster.get("/v1/schedule/migrations", until=lambda report: report["ended"])
     cluster.ask("post", "/v1/containers/web/snapshot", node=owner)
+    cluster.ask("post", "/v1/containers/web/restart?dry_run=true")
+    cluster.ask("post", "/v1/containers/web/scale", {"replicas": 1})
     for method in ["put", "get", "delete"]:
         cluster.ask(method, f"/v1/schedule/nodes/{status['replicas'][0]['node']}/drain")
     return ["/v1/containers/web", "/v1/groups/all", "/v1/images/web"]

@@ -343,7 +343,7 @@ const _: () = assert!(KV_ANSWER_WITHIN_MS >= 4 * ELECTION_TIMEOUT_MAX_MS);
 pub const SERVICES_MAX: usize = 16;
 
 /// Maximum size of the state of such a service. Snapshots contain it as a whole.
-pub const SERVICE_STATE_MAX_BYTES: usize = 384 * 1024;
+pub const SERVICE_STATE_MAX_BYTES: usize = 404 * 1024;
 
 /// Maximum number of their commands that wait for the cluster to agree on a version; further ones fail.
 pub const HELD_COMMANDS_MAX: usize = 64;

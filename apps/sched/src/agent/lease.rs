@@ -12,6 +12,20 @@ use crate::state::{ControllerTerm, State};
 const RENEW_AFTER: Duration = Duration::from_millis(SCHED_RENEW_AFTER_MS);
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
 
+/// A node that is only slow may still get its lease renewed, so its programs wait for this long …
+const SUSPENSION_MAX: Duration = Duration::from_secs(10);
+/// … unless it has known no leader for this long.
+const LEADERLESS_MAX: Duration = Duration::from_secs(2);
+
+/// What a lease allows the programs of its node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Permit {
+    Run,
+    /// They keep their state, but do not execute.
+    Suspend,
+    Stop,
+}
+
 #[derive(Debug)]
 pub(super) struct Lease {
     session: LogIndex,
@@ -19,11 +33,14 @@ pub(super) struct Lease {
     renewed: Option<Instant>,
     /// When the last renewal was sent, to whom, and during which term.
     asked: Option<(Instant, NodeKey, Option<ControllerTerm>)>,
+    /// When the node has noticed that the lease has run out, and that it knows no leader.
+    lapsed: Option<Instant>,
+    leaderless: Option<Instant>,
 }
 
 impl Lease {
     pub(super) fn new(session: LogIndex) -> Lease {
-        Lease { session, renewed: None, asked: None }
+        Lease { session, renewed: None, asked: None, lapsed: None, leaderless: None }
     }
 
     pub(super) fn session(&self) -> LogIndex {
@@ -43,14 +60,14 @@ impl Lease {
         }
     }
 
-    /// Renews the lease when it is time, and returns whether it is valid.
+    /// Renews the lease when it is time.
     pub(super) fn advance(
         &mut self,
         state: &State,
         leader: Option<NodeKey>,
         outbox: &mut Outbox,
         now: Instant,
-    ) -> bool {
+    ) -> Permit {
         if let Some(leader) = leader {
             let usual = self.renewed.map_or(now, |renewed| renewed + RENEW_AFTER);
             let next = match self.asked {
@@ -63,6 +80,16 @@ impl Lease {
                 outbox.is_due(now + REPEAT_AFTER, now);
             }
         }
-        self.end().is_some_and(|end| !outbox.is_due(end, now))
+        self.leaderless = leader.is_none().then(|| self.leaderless.unwrap_or(now));
+        let Some(end) = self.end() else { return Permit::Stop };
+        self.lapsed = outbox.is_due(end, now).then(|| self.lapsed.unwrap_or(now));
+        let Some(lapsed) = self.lapsed else { return Permit::Run };
+        let is_cut_off =
+            self.leaderless.is_some_and(|since| outbox.is_due(since + LEADERLESS_MAX, now));
+        if is_cut_off || outbox.is_due(lapsed + SUSPENSION_MAX, now) {
+            Permit::Stop
+        } else {
+            Permit::Suspend
+        }
     }
 }

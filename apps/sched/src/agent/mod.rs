@@ -13,17 +13,17 @@ use crypto::Digest;
 
 use crate::output::{Outbox, Proposer};
 use crate::planted::Bug;
-use crate::state::{Command, Node, Observation, State};
+use crate::state::{Command, Exit, Node, Observation, State};
 use crate::{Config, Epoch, NodeKey, Ticket};
 use images::Images;
-use lease::Lease;
+use lease::{Lease, Permit};
 pub use run::Event;
 use run::{News, Run};
 
 const REPORT_GAP: Duration = Duration::from_millis(SCHED_REPORT_GAP_MS);
 const RESTART_REPORT_GAP: Duration = Duration::from_millis(SCHED_RESTART_REPORT_GAP_MS);
 
-/// A node that is refused, because the state is full, asks again after this time.
+/// A node that is refused, because the state is full or a member is too old, asks again after this time.
 const JOIN_GAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -35,6 +35,9 @@ pub(crate) struct Agent {
     runs: BTreeMap<Epoch, Run>,
     images: Images,
     joins: Proposer,
+    /// The session that it has last tried to replace.
+    replaced: LogIndex,
+    extensions: Proposer,
     conclusions: Proposer,
     reports: Proposer,
     reported_at: Instant,
@@ -42,7 +45,7 @@ pub(crate) struct Agent {
     /// alone do not lead to that work.
     is_stale: bool,
     next_look: Option<Instant>,
-    had_lease: bool,
+    permit: Permit,
 }
 
 impl Agent {
@@ -55,12 +58,14 @@ impl Agent {
             runs: BTreeMap::new(),
             images: Images::default(),
             joins: Proposer::default(),
+            replaced: LogIndex(0),
+            extensions: Proposer::default(),
             conclusions: Proposer::default(),
             reports: Proposer::default(),
             reported_at: Instant::ORIGIN,
             is_stale: true,
             next_look: None,
-            had_lease: false,
+            permit: Permit::Stop,
         }
     }
 
@@ -68,9 +73,14 @@ impl Agent {
         self.lease.as_ref()?.end()
     }
 
-    pub(crate) fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
+    pub(crate) fn has_lease(&self, now: Instant) -> bool {
         self.lease_end().is_some_and(|end| now < end)
-            && self.runs.get(&epoch).is_some_and(Run::is_started)
+    }
+
+    pub(crate) fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
+        self.runs
+            .get(&epoch)
+            .is_some_and(|run| run.is_started() && (self.has_lease(now) || run.keeps_running()))
     }
 
     pub(crate) fn is_sole_owner(&self, epoch: Epoch) -> bool {
@@ -97,6 +107,7 @@ impl Agent {
 
     pub(crate) fn handle_outcome(&mut self, ticket: Ticket, is_done: bool, now: Instant) {
         self.joins.handle_outcome(ticket, is_done, now);
+        self.extensions.handle_outcome(ticket, is_done, now);
         self.is_stale |= self.conclusions.handle_outcome(ticket, is_done, now);
         self.is_stale |= self.reports.handle_outcome(ticket, is_done, now);
     }
@@ -120,30 +131,30 @@ impl Agent {
     }
 
     pub(crate) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
+        if !state.is_extended()
+            && self.leader == Some(self.config.id)
+            && self.extensions.is_ready(outbox, now)
+        {
+            self.extensions.propose(&Command::Extend, now + JOIN_GAP, outbox);
+        }
         let known = state.nodes().get(&self.config.id);
         let is_own =
             |node: &Node| node.boot == self.config.boot || Bug::SessionSurvivesRestart.is_planted();
         let Some(node) = known.filter(|node| node.is_live && is_own(node)) else {
-            self.leave(outbox);
-            if self.leader.is_some()
-                && self.config.profile.capacity.memory_bytes > 0
-                && self.joins.is_ready(outbox, now)
-            {
-                let Config { id, boot, profile, .. } = self.config.clone();
-                let previous = known.map(|node| node.session).unwrap_or_default();
-                let join = Command::Join { node: id, boot, previous, profile };
-                self.joins.propose(&join, now + JOIN_GAP, outbox);
+            self.leave(state, outbox);
+            for run in self.runs.values_mut() {
+                run.start_if_due(self.images.is_stored(run.digest()), outbox, now);
             }
-            return;
+            return self.join(known, outbox, now);
         };
         if self.lease.as_ref().is_some_and(|lease| lease.session() != node.session) {
-            self.leave(outbox);
+            self.leave(state, outbox);
         }
         let lease = self.lease.get_or_insert_with(|| Lease::new(node.session));
-        let has_lease = lease.advance(state, self.leader, outbox, now);
-        if has_lease != self.had_lease {
-            outbox.counters.lapses += u64::from(self.had_lease);
-            (self.had_lease, self.is_stale) = (has_lease, true);
+        let permit = lease.advance(state, self.leader, outbox, now);
+        if permit != self.permit {
+            outbox.counters.lapses += u64::from(self.permit == Permit::Run);
+            (self.permit, self.is_stale) = (permit, true);
         }
         if self.is_stale || self.next_look.is_some_and(|at| at <= now) {
             let others = outbox.wake.take();
@@ -153,19 +164,55 @@ impl Agent {
         outbox.wake = Instant::earliest([outbox.wake, self.next_look]);
     }
 
-    fn leave(&mut self, outbox: &mut Outbox) {
-        outbox.counters.lapses += u64::from(self.had_lease);
-        (self.lease, self.had_lease, self.is_stale) = (None, false, true);
-        core::mem::take(&mut self.runs).values_mut().for_each(|run| run.discard(outbox));
+    fn join(&mut self, known: Option<&Node>, outbox: &mut Outbox, now: Instant) {
+        let previous = known.map(|node| node.session).unwrap_or_default();
+        // An attempt from a state that was behind is no reason to wait.
+        if core::mem::replace(&mut self.replaced, previous) != previous {
+            self.joins = Proposer::default();
+        }
+        if self.leader.is_some()
+            && self.config.profile.capacity.memory_bytes > 0
+            && self.joins.is_ready(outbox, now)
+        {
+            let Config { id: node, boot, profile, .. } = self.config.clone();
+
+            let command = if self.runs.is_empty() || known.is_none_or(|it| it.boot != boot) {
+                Command::Join { node, boot, previous, profile }
+            } else {
+                Command::Rejoin { node, previous, kept: self.runs.keys().copied().collect() }
+            };
+            self.joins.propose(&command, now + JOIN_GAP, outbox);
+        }
     }
 
-    fn look(&mut self, state: &State, node: &Node, outbox: &mut Outbox, now: Instant) {
+    /// The session has ended. Only replicas that keep running and have no successor outlast it.
+    fn leave(&mut self, state: &State, outbox: &mut Outbox) {
+        outbox.counters.lapses += u64::from(self.permit == Permit::Run);
+        (self.lease, self.permit, self.is_stale) = (None, Permit::Stop, true);
+        let node = self.config.id;
+        self.retain_runs(&|_, run| run.outlasts_session(state, node), Some(Exit::NodeLost), outbox);
+    }
+
+    fn retain_runs(
+        &mut self,
+        is_kept: &dyn Fn(&Epoch, &mut Run) -> bool,
+        reason: Option<Exit>,
+        outbox: &mut Outbox,
+    ) {
         self.runs.retain(|epoch, run| {
-            node.replicas.contains_key(epoch) || node.arrivals.contains_key(epoch) || {
-                run.discard(outbox);
+            is_kept(epoch, run) || {
+                run.discard(reason, outbox);
                 false
             }
         });
+    }
+
+    fn look(&mut self, state: &State, node: &Node, outbox: &mut Outbox, now: Instant) {
+        let is_here = |epoch: &Epoch, _: &mut Run| {
+            node.replicas.contains_key(epoch) || node.arrivals.contains_key(epoch)
+        };
+        // Before the first grant of a session, these can only be left from the previous one.
+        self.retain_runs(&is_here, self.lease_end().is_none().then_some(Exit::NodeLost), outbox);
         let (mut needed, mut news, mut urgent) = (Vec::new(), Vec::new(), 0);
         let mut endings = Vec::new();
         for (&epoch, id) in node.replicas.iter().chain(&node.arrivals) {
@@ -179,15 +226,16 @@ impl Agent {
             if replica.phase.is_dormant() {
                 continue;
             }
-            let run = self.runs.entry(epoch).or_insert_with(|| Run::new(id, epoch, revision));
+            let run =
+                self.runs.entry(epoch).or_insert_with(|| Run::new(id, epoch, replica, revision));
             if replica.epoch != epoch {
                 run.await_arrival(replica, has_image, outbox);
                 endings.extend(run.conclusion());
                 continue;
             }
-            run.advance(replica, &container.policy, self.had_lease, has_image, outbox, now);
+            run.advance(replica, container, self.permit, has_image, outbox, now);
             endings.extend(run.conclusion().filter(|(next, _)| *next != epoch));
-            match run.news(replica, &container.policy, outbox, now) {
+            match run.news(replica, container, state.is_extended(), outbox, now) {
                 Some(News::Urgent(observation)) => {
                     news.push(observation);
                     let last = news.len() - 1;

@@ -4,13 +4,15 @@ use alloc::rc::Rc;
 
 use base::limits::{SCHED_BACKOFF_MAX_MS, SCHED_BACKOFF_MIN_MS, SCHED_BACKOFF_RESET_MS};
 use base::{Duration, Instant, Prng};
+use crypto::Digest;
 
 use super::back_off;
+use super::lease::Permit;
 use crate::output::Outbox;
 use crate::planted::Bug;
 use crate::spec::{Policy, RestartPolicy};
-use crate::state::{Ending, Exit, Observation, Phase, Replica, Revision};
-use crate::{Epoch, Output, ReplicaId};
+use crate::state::{Container, Ending, Exit, Observation, Phase, Replica, Revision, State};
+use crate::{Epoch, NodeKey, Output, ReplicaId};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(SCHED_BACKOFF_MIN_MS);
 const BACKOFF_MAX: Duration = Duration::from_millis(SCHED_BACKOFF_MAX_MS);
@@ -19,18 +21,22 @@ const BACKOFF_RESET: Duration = Duration::from_millis(SCHED_BACKOFF_RESET_MS);
 /// What a node tells about a program that it was asked to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// It runs. Without a health check, that makes it healthy.
+    /// It runs. Without a health check, that makes it healthy, unless it [must listen](Container::must_listen).
     Started,
+    /// It waits for connections. That is told after each start, and again after a migration.
+    Listening,
     /// It passes its health check.
     Healthy,
-    /// It fails its health check. It is not restarted for that.
+    /// It fails its health check.
     Unhealthy,
     /// It was asked to drain, and has no connections any more.
     Drained,
     /// It has ended with this code.
     Exited(u32),
-    /// It has trapped, or could not be started.
+    /// It has trapped.
     Trapped,
+    /// Its node has ended it, or could not start it.
+    Failed(Exit),
     /// This node has its complete state, which is the last that the source has had.
     Received,
     /// Its migration from or to this node cannot go on.
@@ -82,8 +88,16 @@ pub(super) struct Run {
     id: ReplicaId,
     epoch: Epoch,
     revision: Rc<Revision>,
+    origin: Epoch,
     stage: Stage,
-    starts: u32,
+    /// Whether this node has had its program.
+    has_run: bool,
+    restarts: u32,
+    /// Since when the current program waits for connections.
+    listening: Option<Instant>,
+    /// The [`Replica::restart_requests`] that it has followed, and whether it drains for the last of them.
+    restart_requests: u8,
+    is_restarting: bool,
     /// The number of short runs in a row.
     failures: u32,
     last_exit: Option<Exit>,
@@ -94,20 +108,47 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(id: &ReplicaId, epoch: Epoch, revision: &Rc<Revision>) -> Run {
-        let (id, revision) = (id.clone(), revision.clone());
-        let (starts, failures, last_exit, next, failure) = Default::default();
+    pub(super) fn new(
+        id: &ReplicaId,
+        epoch: Epoch,
+        record: &Replica,
+        revision: &Rc<Revision>,
+    ) -> Run {
         Run {
-            id,
+            id: id.clone(),
             epoch,
-            revision,
+            revision: revision.clone(),
+            origin: record.origin,
             stage: Stage::Waiting,
-            starts,
-            failures,
-            last_exit,
-            next,
-            failure,
+            has_run: false,
+            restarts: record.restarts,
+            listening: None,
+            restart_requests: record.restart_requests,
+            is_restarting: false,
+            failures: 0,
+            last_exit: record.last_exit,
+            next: None,
+            failure: None,
         }
+    }
+
+    pub(super) fn digest(&self) -> &Digest {
+        &self.revision.digest
+    }
+
+    /// Whether it goes on without a lease.
+    pub(super) fn keeps_running(&self) -> bool {
+        self.has_run
+            && (self.revision.template.keeps_running() || Bug::EveryReplicaKept.is_planted())
+    }
+
+    /// The session of its node has ended, and has taken it out of the mesh. Returns whether it goes on.
+    pub(super) fn outlasts_session(&mut self, state: &State, node: NodeKey) -> bool {
+        if let Stage::Running { is_registered, .. } = &mut self.stage {
+            *is_registered = false;
+        }
+        self.keeps_running()
+            && (state.is_vacant(node, &self.id, self.epoch) || state.is_owner(node, self.epoch))
     }
 
     /// Whether the node has a program for it.
@@ -119,15 +160,16 @@ impl Run {
         self.next.is_some() || matches!(self.stage, Stage::Receiving { .. })
     }
 
-    pub(super) fn discard(&mut self, outbox: &mut Outbox) {
-        self.stop(Stage::Ended(None), outbox);
+    pub(super) fn discard(&mut self, reason: Option<Exit>, outbox: &mut Outbox) {
+        self.stop(Stage::Ended(None), reason, outbox);
     }
 
-    fn stop(&mut self, next: Stage, outbox: &mut Outbox) {
+    fn stop(&mut self, next: Stage, reason: Option<Exit>, outbox: &mut Outbox) {
         if self.is_started() || matches!(self.stage, Stage::Receiving { .. }) {
-            outbox.push(Output::Stop { replica: self.id.clone(), epoch: self.epoch });
+            outbox.push(Output::Stop { replica: self.id.clone(), epoch: self.epoch, reason });
         }
-        self.stage = next;
+        (self.stage, self.last_exit) = (next, reason.or(self.last_exit));
+        (self.listening, self.is_restarting) = (None, false);
     }
 
     pub(super) fn handle_event(
@@ -152,6 +194,9 @@ impl Run {
             (Event::Healthy, Stage::Running { health: health @ Health::Failing, .. }) => {
                 *health = Health::Since(now);
             }
+            (Event::Listening, Stage::Starting | Stage::Running { .. }) => {
+                _ = self.listening.get_or_insert(now)
+            }
             (Event::Unhealthy, Stage::Running { health, .. }) => *health = Health::Failing,
             (Event::Received, Stage::Receiving { is_complete }) => *is_complete = true,
             (Event::MigrationFailed(ending), Stage::Receiving { is_complete: false }) => {
@@ -163,14 +208,18 @@ impl Run {
                     outbox.push(Output::Stay { epoch: self.epoch });
                 }
             }
-            (Event::Drained | Event::Exited(_) | Event::Trapped, Stage::Draining { .. }) => {
-                self.discard(outbox);
-            }
+            (
+                Event::Drained | Event::Exited(_) | Event::Trapped | Event::Failed(_),
+                Stage::Draining { .. },
+            ) => self.finish_draining(outbox),
             (Event::Exited(code), Stage::Starting | Stage::Running { .. }) => {
                 self.handle_exit(Exit::Code { code }, prng, outbox, now);
             }
             (Event::Trapped, Stage::Starting | Stage::Running { .. }) => {
                 self.handle_exit(Exit::Trap, prng, outbox, now);
+            }
+            (Event::Failed(exit), Stage::Starting | Stage::Running { .. }) => {
+                self.handle_exit(exit, prng, outbox, now);
             }
             _ => {}
         }
@@ -192,53 +241,76 @@ impl Run {
                 until: now + back_off(self.failures, BACKOFF_MIN, BACKOFF_MAX, prng),
             },
         };
-        self.stop(next, outbox);
+        self.stop(next, None, outbox);
     }
 
     pub(super) fn advance(
         &mut self,
         record: &Replica,
-        policy: &Policy,
-        has_lease: bool,
+        container: &Container,
+        permit: Permit,
         has_image: bool,
         outbox: &mut Outbox,
         now: Instant,
     ) {
-        if !has_lease && self.is_started() {
-            self.stop(Stage::Waiting, outbox);
+        let has_lease = permit == Permit::Run;
+        if permit == Permit::Stop && self.is_started() && !self.keeps_running() {
+            self.stop(Stage::Waiting, Some(Exit::LeaseLapsed), outbox);
         }
         if let Stage::Receiving { is_complete } = self.stage {
             if !has_lease {
                 return;
             }
-            self.take_over(record, is_complete, outbox, now);
+            self.take_over(record, container, is_complete, outbox, now);
+        }
+        // The report of a program's final end may be on its way, and would end the epoch.
+        if core::mem::replace(&mut self.restart_requests, record.restart_requests)
+            != record.restart_requests
+            && !matches!(self.stage, Stage::Ended(_))
+        {
+            (self.is_restarting, self.failures) = (true, 0);
+        }
+        if self.is_restarting {
+            self.drain(&container.policy, outbox, now);
         }
         self.follow_migration(record, outbox);
         if record.phase == Phase::Draining {
-            return self.drain(policy, outbox, now);
+            return self.drain(&container.policy, outbox, now);
         }
+        self.start_if_due((has_lease || self.keeps_running()) && has_image, outbox, now);
+        if has_lease {
+            self.register(outbox);
+        }
+    }
+
+    pub(super) fn start_if_due(&mut self, may_start: bool, outbox: &mut Outbox, now: Instant) {
         if matches!(self.stage, Stage::BackingOff { until } if outbox.is_due(until, now)) {
             self.stage = Stage::Waiting;
         }
-        match &mut self.stage {
-            // The target may have the program's state, and be about to commit.
-            Stage::Waiting if self.next.is_some() && !Bug::RestartWhileMigrating.is_planted() => {}
-            Stage::Waiting if has_lease && has_image => {
-                (self.stage, self.starts) = (Stage::Starting, self.starts.saturating_add(1));
-                outbox.counters.starts += 1;
-                let (replica, revision) = (self.id.clone(), self.revision.clone());
-                let (epoch, origin) = (self.epoch, record.origin);
-                outbox.push(Output::Start { replica, epoch, origin, revision });
-            }
-            Stage::Running {
-                health: Health::Since(_) | Health::Inherited,
-                is_registered: is_registered @ false,
-                ..
-            } if !self.revision.template.ports.is_empty() => {
-                *is_registered = true;
-                outbox.push(Output::Register { replica: self.id.clone(), epoch: self.epoch });
-            }
-            _ => {}
+        // The target may have the program's state, and be about to commit.
+        let is_leaving = self.next.is_some() && !Bug::RestartWhileMigrating.is_planted();
+        if self.stage == Stage::Waiting && may_start && !is_leaving {
+            self.restarts = self.restarts.saturating_add(self.has_run.into());
+            (self.stage, self.has_run) = (Stage::Starting, true);
+            outbox.counters.starts += 1;
+            let (replica, revision) = (self.id.clone(), self.revision.clone());
+            outbox.push(Output::Start {
+                replica,
+                epoch: self.epoch,
+                origin: self.origin,
+                revision,
+            });
+        }
+    }
+
+    fn register(&mut self, outbox: &mut Outbox) {
+        if let Stage::Running { health, is_registered: is_registered @ false, .. } = &mut self.stage
+            && *health != Health::Failing
+            && self.listening.is_some()
+            && !self.revision.template.ports.is_empty()
+        {
+            *is_registered = true;
+            outbox.push(Output::Register { replica: self.id.clone(), epoch: self.epoch });
         }
     }
 
@@ -285,13 +357,14 @@ impl Run {
     fn take_over(
         &mut self,
         record: &Replica,
+        container: &Container,
         is_complete: bool,
         outbox: &mut Outbox,
         now: Instant,
     ) {
-        (self.starts, self.last_exit) = (record.restarts.saturating_add(1), record.last_exit);
+        (self.has_run, self.restarts, self.last_exit) = (true, record.restarts, record.last_exit);
         if !is_complete && !Bug::CommitBeforeComplete.is_planted() {
-            return self.stop(Stage::Waiting, outbox);
+            return self.stop(Stage::Waiting, None, outbox);
         }
         let template = &self.revision.template;
         let health = match record.phase {
@@ -299,12 +372,12 @@ impl Run {
             Phase::Running => Health::Since(now),
             _ => Health::Inherited,
         };
-        let is_registered = health != Health::Failing && !template.ports.is_empty();
-        self.stage = Stage::Running { since: now, health, is_registered };
+        // It must not look unhealthy, or lose its connections, before its node tells that it listens.
+        let has_listened = container.must_listen(&self.revision) || record.phase == Phase::Draining;
+        self.listening = (health == Health::Inherited && has_listened).then_some(now);
+        self.stage = Stage::Running { since: now, health, is_registered: false };
         outbox.push(Output::Resume { epoch: self.epoch });
-        if is_registered {
-            outbox.push(Output::Register { replica: self.id.clone(), epoch: self.epoch });
-        }
+        self.register(outbox);
     }
 
     fn drain(&mut self, policy: &Policy, outbox: &mut Outbox, now: Instant) {
@@ -314,39 +387,75 @@ impl Run {
             outbox.push(Output::Drain { replica: self.id.clone(), epoch: self.epoch });
         }
         if !matches!(self.stage, Stage::Draining { until } if !outbox.is_due(until, now)) {
-            self.discard(outbox);
+            self.finish_draining(outbox);
         }
+    }
+
+    fn finish_draining(&mut self, outbox: &mut Outbox) {
+        if self.is_restarting {
+            self.stop(Stage::Waiting, Some(Exit::Operator), outbox);
+        } else {
+            self.discard(None, outbox);
+        }
+    }
+
+    /// From when on a running program counts as healthy, if nothing happens to it.
+    fn healthy_at(
+        &self,
+        health: Health,
+        record: &Replica,
+        container: &Container,
+    ) -> Option<Instant> {
+        let must_listen =
+            container.must_listen(&self.revision) && !Bug::ListenerIgnored.is_planted();
+        let listening = if must_listen { self.listening? } else { Instant::ORIGIN };
+        let since = match health {
+            Health::Failing => return None,
+            Health::Inherited => return Some(Instant::ORIGIN),
+            Health::Since(since) if record.phase == Phase::Healthy => since,
+            Health::Since(since) => since.max(listening),
+        };
+        Some(since + Duration::from_millis(container.policy.min_healthy_ms.into()))
     }
 
     pub(super) fn news(
         &self,
         record: &Replica,
-        policy: &Policy,
+        container: &Container,
+        is_extended: bool,
         outbox: &mut Outbox,
         now: Instant,
     ) -> Option<News> {
-        let min_healthy = Duration::from_millis(policy.min_healthy_ms.into());
         let phase = match self.stage {
             Stage::Waiting | Stage::Starting => Some(Phase::Starting),
             Stage::BackingOff { .. } => Some(Phase::BackingOff),
-            Stage::Running { health: Health::Inherited, .. } => Some(Phase::Healthy),
-            Stage::Running { health: Health::Since(since), .. }
-                if outbox.is_due(since + min_healthy, now) =>
-            {
-                Some(Phase::Healthy)
-            }
-            Stage::Running { .. } => Some(Phase::Running),
+            Stage::Running { health, .. } => match self.healthy_at(health, record, container) {
+                Some(at) if outbox.is_due(at, now) => Some(Phase::Healthy),
+                _ => Some(Phase::Running),
+            },
             Stage::Receiving { .. } | Stage::Draining { .. } => return None,
             Stage::Ended(phase) => phase,
         };
-        let (restarts, last_exit) = (self.starts.saturating_sub(1), self.last_exit);
-        if (phase, restarts, last_exit) == (Some(record.phase), record.restarts, record.last_exit) {
+        let Run { epoch, restarts, mut last_exit, .. } = *self;
+        if !is_extended {
+            last_exit = last_exit.and_then(Exit::without_extensions);
+        }
+        let has_listened =
+            is_extended && self.listening.is_some() && container.awaits_listener(&self.revision);
+        if (phase, restarts, last_exit) == (Some(record.phase), record.restarts, record.last_exit)
+            && !has_listened
+        {
             return None;
         }
-        let observation = Observation { epoch: self.epoch, phase, restarts, last_exit };
-        let is_routine = record.last_exit.is_some()
-            && !record.phase.is_ready()
-            && phase.is_some_and(|phase| !phase.is_ready() && !phase.is_final());
+        let observation = Observation { epoch, phase, restarts, last_exit, has_listened };
+        // A few crashes end an update, so those cannot flood the log.
+        let is_on_trial =
+            is_extended && container.update.is_some_and(|it| it.revision == record.revision);
+        let is_routine =
+            [record.last_exit, last_exit].iter().all(|it| it.is_some_and(Exit::is_own))
+                && !is_on_trial
+                && !record.phase.is_ready()
+                && phase.is_some_and(|phase| !phase.is_ready() && !phase.is_final());
         Some(if is_routine { News::Routine(observation) } else { News::Urgent(observation) })
     }
 }

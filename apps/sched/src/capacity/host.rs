@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 use base::limits::SCHED_IMAGE_BLOCK_BYTES;
 use crypto::Digest;
 
+use super::code::Code;
 use crate::resources::{BANDWIDTH, CPU, GPU_MILLIS, GpuSet, Load, Profile};
 use crate::spec::Settings;
-use crate::state::Revision;
+use crate::state::{Revision, SMALL_IMAGE_MAX_BYTES};
 use crate::{Node, NodeKey, ReplicaId};
 
 /// Why a replica has an allocation on a node.
@@ -84,6 +85,8 @@ pub struct Host {
     pub allocations: Vec<Allocation>,
     /// Those images in the order of their digests, each with the number of reasons to have it.
     images: Vec<(Digest, usize)>,
+    /// The large programs of its allocations, in the order of their digests. The sums above include them.
+    pub(super) code: Vec<Code>,
 }
 
 impl Host {
@@ -102,6 +105,7 @@ impl Host {
             image_bytes,
             allocations,
             images,
+            code: Vec::new(),
         }
     }
 
@@ -142,6 +146,7 @@ impl Host {
 
     pub(super) fn add(&mut self, allocation: &Allocation) {
         self.count(allocation, Load::plus);
+        self.count_code(allocation, 1);
         self.keep_image(allocation.revision.digest, allocation.revision.image_bytes);
         self.allocations.insert(
             self.allocations.partition_point(|it| it.id < allocation.id),
@@ -154,6 +159,7 @@ impl Host {
             .allocations
             .remove(self.allocations.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?);
         self.count(&allocation, Load::minus);
+        self.count_code(&allocation, -1);
         self.release_image(&allocation.revision.digest, allocation.revision.image_bytes);
         Some(allocation)
     }
@@ -194,6 +200,8 @@ impl Host {
     }
 }
 
+/// A large image has a further block, which lists the others.
 fn disk_bytes(size_bytes: u32) -> u64 {
     u64::from(size_bytes).next_multiple_of(SCHED_IMAGE_BLOCK_BYTES)
+        + u64::from(size_bytes > SMALL_IMAGE_MAX_BYTES) * SCHED_IMAGE_BLOCK_BYTES
 }

@@ -3,6 +3,7 @@
 //! The state keeps a [`Capacity`] up to date, and verifies every placement with it. The planner tries things
 //! on a copy, so both apply the same rules. A copy shares the nodes and groups that it has not changed.
 
+mod code;
 mod host;
 mod request;
 

@@ -180,7 +180,7 @@ impl Request<'_> {
         let gpus = || free.gpus.iter().filter(|left| **left >= needs.gpu_millis).count();
         if needs.cpu_millis > left[CPU] {
             Some(Obstacle::Cpu)
-        } else if needs.memory_bytes > left[MEMORY] {
+        } else if needs.memory_bytes + host.further_code_bytes(self.revision) > left[MEMORY] {
             Some(Obstacle::Memory)
         } else if needs.gpus > 0 && usize::from(needs.gpus) > gpus() {
             Some(Obstacle::Gpu)

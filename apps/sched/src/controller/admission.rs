@@ -61,7 +61,8 @@ fn admit_one(
         return Ok(Some(trial));
     }
     slice.count_request(container.target());
-    match slice.room.take(id, container.target(), container.policy.strategy, &mut slice.work) {
+    let strategy = container.policy.effective_strategy();
+    match slice.room.take(id, container.target(), strategy, &mut slice.work) {
         Ok(spot) => {
             slice.push(Step::Place { replica: id.clone(), spot });
             Ok(None)

@@ -9,7 +9,7 @@ use base::LogIndex;
 
 use super::consolidation::{Consolidation, Moves};
 use super::moves::FAILURES_MAX;
-use super::placement::{Draft, siblings};
+use super::placement::{Draft, peers};
 use super::repacking::{SLICE_WORK, allowed};
 use crate::capacity::{Allocation, Capacity, Host, Role};
 use crate::packing::{Mix, nodes_bound};
@@ -218,12 +218,12 @@ fn better_spot(
 ) -> Option<Spot> {
     let (room, Allocation { id, revision, .. }) = (&draft.room, allocation);
     let (allowed, crowd) =
-        (allowed(room, id, revision, from.key, work), siblings(from, &id.container));
+        (allowed(room, id, revision, from.key, work), peers(from, &id.container, revision.number));
     let is_allowed = |host: &Host| {
         let allowed = allowed.as_ref().zip(room.index_of(host.key));
         !host.allocations.is_empty()
             && allowed.is_none_or(|(allowed, index)| allowed[index])
-            && siblings(host, &id.container) < crowd
+            && peers(host, &id.container, revision.number) < crowd
     };
     *work += room.hosts().len();
     let to = draft.choose(id, revision, SchedulingStrategy::BestFit, &is_allowed, work).ok()?;

@@ -50,13 +50,19 @@ impl Leases {
         session: LogIndex,
         sent: u64,
         outbox: &Outbox,
+        now: Instant,
     ) {
         if let Some(lease) = self.leases.get_mut(&from)
             && lease.session == session
             && state.has_session(from, session)
         {
+            // The node is alive, however long the read takes.
+            if lease.deadline > now {
+                lease.deadline = lease.deadline.max(now + LEASE);
+            }
+            // The oldest are the next to be granted: if they gave way, slow reads would grant nothing.
             if lease.waiting.len() == SCHED_RENEWALS_PER_NODE_MAX {
-                lease.waiting.pop_front();
+                lease.waiting.pop_back();
             }
             lease.waiting.push_back((outbox.next_ticket(), sent));
             self.needs_read = true;

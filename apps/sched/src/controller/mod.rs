@@ -18,6 +18,7 @@ pub(crate) mod preemption;
 pub(crate) mod repacking;
 pub(crate) mod rollout;
 pub(crate) mod slice;
+mod spreading;
 
 use alloc::vec::Vec;
 
@@ -89,9 +90,10 @@ impl Controller {
         session: LogIndex,
         sent: u64,
         outbox: &Outbox,
+        now: Instant,
     ) {
         if let Some((leases, _)) = &mut self.office {
-            leases.handle_renewal(state, from, session, sent, outbox);
+            leases.handle_renewal(state, from, session, sent, outbox, now);
         }
     }
 

@@ -4,9 +4,9 @@ use core::fmt;
 
 use super::domains::{Demand, Domains};
 use super::preemption::Claimant;
-use super::slice::{Allowed, Progress, Slice};
+use super::slice::{Allowed, Progress, Slice, load_at};
 use crate::capacity::{Host, Role};
-use crate::resources::Load;
+use crate::spec::RestartPolicy;
 use crate::state::{Container, Ending, Pending, Phase, Reason, Replica, Revision, Spot, State};
 use crate::{Name, NodeKey, PlacementGroup, ReplicaId};
 
@@ -38,6 +38,8 @@ pub enum Departure {
     Migrates { to: NodeKey },
     /// It is stopping, or about to. A new replica takes its place.
     Stops,
+    /// It is a job that cannot migrate, and would lose its work if it were stopped.
+    Finishes,
     /// It waits for other migrations to end.
     Queued,
     /// Its migration has failed so many times in a row, and will be tried again.
@@ -55,6 +57,7 @@ impl fmt::Display for Departure {
         match self {
             Departure::Migrates { to } => write!(f, "migrates to node {to}"),
             Departure::Stops => f.write_str("stops, and is replaced"),
+            Departure::Finishes => f.write_str("runs until it ends"),
             Departure::Queued => f.write_str("waits for other migrations"),
             Departure::Retries { failures } => {
                 write!(f, "will try again after failed migration {failures} of {FAILURES_MAX}")
@@ -173,6 +176,7 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         Mobility::Now if departures >= DEPARTURES_MAX || !slice.may_migrate(state) => {
             return done(Departure::Queued);
         }
+        Mobility::Never if is_job_at_work(replica, revision) => return done(Departure::Finishes),
         Mobility::Never if !state.may_evict_after(id, &slice.stopped()) => {
             return done(Departure::Protected);
         }
@@ -180,7 +184,7 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
     };
     match target(state, id, &|_| true, slice) {
         Ok(to) if mobility == Mobility::Later => {
-            slice.claim(to.node, Load::of(&revision.template.resources, to.gpus));
+            slice.claim(to.node, load_at(state, revision, to));
             done(Departure::Retries { failures: replica.failures })
         }
         Ok(to) if mobility == Mobility::Now => {
@@ -204,6 +208,11 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
     }
 }
 
+fn is_job_at_work(replica: &Replica, revision: &Revision) -> bool {
+    revision.template.restart != RestartPolicy::Always
+        && matches!(replica.phase, Phase::Running | Phase::Healthy)
+}
+
 /// Makes the victims of a plan leave, and keeps their room for a replica that is to follow.
 fn clear(
     state: &State,
@@ -218,7 +227,7 @@ fn clear(
         }
         slice.trim(state);
     }
-    slice.claim(spot.node, Load::of(&revision.template.resources, spot.gpus));
+    slice.claim(spot.node, load_at(state, revision, spot));
     Progress::Done
 }
 

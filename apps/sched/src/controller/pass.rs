@@ -4,10 +4,10 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::slice::{Progress, Slice};
-use super::{admission, moves, rollout};
+use super::{admission, moves, rollout, spreading};
 use crate::resources::Load;
 use crate::state::{Container, Phase, State};
-use crate::{Name, NodeKey, ReplicaId};
+use crate::{Name, NodeKey, ReplicaId, SchedulingStrategy};
 
 /// What needs room, in the order in which it gets that within a priority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +22,8 @@ enum Task {
     Reserve,
     /// Moves a replica that breaks a rule of a group.
     Mend,
+    /// Moves a replica away from others of its container.
+    Spread,
 }
 
 /// A pass in progress. The state may change between its slices, so each task looks at it afresh.
@@ -85,6 +87,10 @@ impl Pass {
                 (Task::Evacuate, Some(_)) => moves::evacuate(state, id, slice).1,
                 (Task::Reserve, Some(it)) => admission::reserve(state, &id.container, it, slice),
                 (Task::Mend, Some(container)) => moves::mend(state, id, container, slice),
+                (Task::Spread, Some(container)) => {
+                    spreading::spread(state, &id.container, container, slice);
+                    Progress::Done
+                }
             };
         }
         self.claims = core::mem::take(&mut slice.claims);
@@ -107,7 +113,11 @@ impl Pass {
     fn note_tasks(&mut self, state: &State, name: &Name, container: &Container, has_missing: bool) {
         let mut note = |task: Task, number: u16| {
             // Mending takes only the room that nothing else wants.
-            let urgency = if task == Task::Mend { 0 } else { container.policy.priority };
+            let urgency = if matches!(task, Task::Mend | Task::Spread) {
+                0
+            } else {
+                container.policy.priority
+            };
             let rank = u64::from(!urgency) << 16 | task as u64;
             self.order.push(rank << 32 | self.tasks.len() as u64);
             self.tasks.push((task, ReplicaId { container: name.clone(), number }));
@@ -120,10 +130,16 @@ impl Pass {
         {
             note(Task::Reserve, 0);
         }
-        let may_mend = state.settings().defragments
+        let may_move = state.settings().defragments
             && container.policy.is_movable
-            && container.update.is_none()
-            && !container.target().template.constraints.groups.is_empty();
+            && container.update.is_none();
+        let may_mend = may_move && !container.target().template.constraints.groups.is_empty();
+        if may_move
+            && !may_mend
+            && container.policy.effective_strategy() == SchedulingStrategy::Spread
+        {
+            if self.mends { note(Task::Spread, 0) } else { self.has_put_off_mending = true }
+        }
         let mut checked = Vec::new();
         for (&number, replica) in &container.replicas {
             let is_cordoned = state.nodes().get(&replica.node).is_some_and(|it| it.is_cordoned);

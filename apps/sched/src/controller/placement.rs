@@ -87,7 +87,7 @@ impl Draft {
     ) -> Result<Spot, Pending> {
         let (room, mut counts) = (&self.room, [0u16; Obstacle::ALL.len()]);
         let request = room.request(id, revision);
-        let mut choice = Choice::new(self, &request, id, &revision.template.resources, strategy);
+        let mut choice = Choice::new(self, &request, id, revision, strategy);
         let advised = choice.advised.and_then(|node| room.index_of(node));
         for index in
             advised.into_iter().chain((0..room.hosts().len()).filter(|at| Some(*at) != advised))
@@ -118,6 +118,8 @@ impl Draft {
 struct Rank {
     penalty: u32,
     ignores_advice: bool,
+    /// The replicas of the same revision there, for `spread`.
+    peers: usize,
     opens_node: bool,
     /// The slack once more, for `bin_pack`: a node that is not filled up may become empty by itself.
     gap: u64,
@@ -132,6 +134,7 @@ struct Choice<'a> {
     draft: &'a Draft,
     request: &'a Request<'a>,
     id: &'a ReplicaId,
+    revision: u32,
     needs: &'a ResourceRequirement,
     strategy: SchedulingStrategy,
     advised: Option<NodeKey>,
@@ -145,11 +148,12 @@ impl<'a> Choice<'a> {
         draft: &'a Draft,
         request: &'a Request<'a>,
         id: &'a ReplicaId,
-        needs: &'a ResourceRequirement,
+        revision: &'a Revision,
         strategy: SchedulingStrategy,
     ) -> Choice<'a> {
         let advised = repacking::find(&draft.advice, id).flatten();
-        Choice { draft, request, id, needs, strategy, advised, best: None, last: None }
+        let (revision, needs) = (revision.number, &revision.template.resources);
+        Choice { draft, request, id, revision, needs, strategy, advised, best: None, last: None }
     }
 
     fn is_final(&self) -> bool {
@@ -169,6 +173,8 @@ impl<'a> Choice<'a> {
         let mut rank = Rank { penalty, ignores_advice, opens_node, ..Rank::default() };
         if self.strategy == SchedulingStrategy::BinPack {
             rank.gap = slack(host, free, self.needs);
+        } else if self.strategy == SchedulingStrategy::Spread {
+            rank.peers = peers(host, &self.id.container, self.revision);
         }
         let gpus = if self.strategy == SchedulingStrategy::FirstFit {
             if !self.is_beaten_by(&rank) {
@@ -200,12 +206,20 @@ impl<'a> Choice<'a> {
     }
 }
 
+fn allocations_of<'a>(host: &'a Host, container: &Name) -> impl Iterator<Item = &'a Allocation> {
+    let first = host.allocations.partition_point(|it| it.id.container < *container);
+    host.allocations[first..].iter().take_while(move |it| it.id.container == *container)
+}
+
 /// The number of allocations that a container has on a node.
 pub(super) fn siblings(host: &Host, container: &Name) -> usize {
-    let first = host.allocations.partition_point(|allocation| allocation.id.container < *container);
-    host.allocations[first..]
-        .iter()
-        .take_while(|allocation| allocation.id.container == *container)
+    allocations_of(host, container).count()
+}
+
+/// The number of those that are of this revision, and stay.
+pub(super) fn peers(host: &Host, container: &Name, revision: u32) -> usize {
+    allocations_of(host, container)
+        .filter(|it| it.revision.number == revision && !it.role.is_leaving())
         .count()
 }
 

@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use base::limits::SCHED_SLICE_WORK_MAX;
+use crypto::Digest;
 
 use super::moves::{self, Mobility};
 use super::slice::{Allowed, Slice, WORK_PER_NODE};
@@ -152,6 +153,10 @@ impl<'a> Claimant<'a> {
     }
 }
 
+fn users(victims: &[Victim<'_>], image: &Digest) -> usize {
+    victims.iter().filter(|it| it.allocation.revision.digest == *image).count()
+}
+
 fn widest(room: &Capacity) -> Load {
     let mut widest = Load::default();
     for free in room.hosts().iter().filter(|host| host.is_open()).map(|host| room.free(host)) {
@@ -173,8 +178,11 @@ impl<'a> Search<'a> {
         self.best.as_ref().is_none_or(|(best, ..)| cost < *best)
     }
 
-    fn fits(&self, host: &Host, taken: &Load) -> bool {
-        self.request.shortage(host, &self.room.left(host, taken)).is_none()
+    /// `gone` counts the victims that run an image, whose code becomes free with the last of its users.
+    fn fits(&self, host: &Host, taken: &Load, gone: &dyn Fn(&Digest) -> usize) -> bool {
+        let (own, mut taken) = (&self.claimant.revision.digest, *taken);
+        taken.amounts[MEMORY] -= host.freed_code_bytes(&|it| if it == own { 0 } else { gone(it) });
+        self.request.shortage(host, &self.room.left(host, &taken)).is_none()
     }
 
     fn visit(&mut self, index: usize, host: &'a Host) {
@@ -186,7 +194,7 @@ impl<'a> Search<'a> {
         }
         let taken = host.held.plus(&host.nominated).minus(&host.leaving);
         let mut site = Site { host, index, taken, victims: Vec::new() };
-        if self.claimant.priority > 0 && !self.fits(host, &taken) {
+        if self.claimant.priority > 0 && !self.fits(host, &taken, &|_| 0) {
             self.slice.work += host.allocations.len();
             site.victims = host
                 .allocations
@@ -236,6 +244,7 @@ impl<'a> Search<'a> {
         wanted.amounts[STORAGE] += site
             .host
             .further_bytes(&self.claimant.revision.digest, self.claimant.revision.image_bytes);
+        wanted.amounts[MEMORY] += site.host.further_code_bytes(self.claimant.revision);
         let lacks_gpus = !self.request.fits_gpus(self.request.tightest_gpus(&free), &free);
         let key = |(at, victim): (usize, &Victim<'_>)| {
             let lacks = wanted.minus(&free).amounts.into_iter().zip(victim.load.amounts);
@@ -262,10 +271,14 @@ impl<'a> Search<'a> {
         let none = Cost { penalty: self.request.verdict(site.index).penalty, ..Cost::default() };
         let (mut chosen, mut taken, mut next) = (Vec::<(usize, Cost)>::new(), site.taken, 0);
         for _ in 0..=victims.len() + 2 * SETS_PER_NODE {
-            self.slice.work += 1;
+            self.slice.work += 1 + host.large_programs() * victims.len() / 16;
             let cost = chosen.last().map_or(none, |(_, cost)| *cost);
-            let is_promising = self.beats_best(cost) && self.fits(host, &taken.minus(&rest[next]));
-            if is_promising && !self.fits(host, &taken) {
+            let gone =
+                |it: &Digest| chosen.iter().map(|(at, _)| users(&victims[*at..=*at], it)).sum();
+            let all = |it: &Digest| gone(it) + users(&victims[next..], it);
+            let is_promising =
+                self.beats_best(cost) && self.fits(host, &taken.minus(&rest[next]), &all);
+            if is_promising && !self.fits(host, &taken, &gone) {
                 let victim = &victims[next];
                 // Budgets count the other victims.
                 self.slice.work += usize::from(!victim.may_move) * chosen.len() / 2;
@@ -315,7 +328,8 @@ impl<'a> Search<'a> {
     /// Spares those of a set that are not needed, and plans for the others.
     fn try_set(&mut self, site: &Site<'a>, mut set: Vec<Victim<'a>>, mut taken: Load, none: Cost) {
         for at in (0..set.len()).rev() {
-            if self.fits(site.host, &taken.plus(&set[at].load)) {
+            let others = |it: &Digest| users(&set, it) - users(&set[at..=at], it);
+            if self.fits(site.host, &taken.plus(&set[at].load), &others) {
                 taken = taken.plus(&set.remove(at).load);
             }
         }

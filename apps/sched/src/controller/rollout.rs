@@ -9,7 +9,7 @@ use base::limits::SCHED_BATCH_MAX;
 
 use super::slice::Slice;
 use crate::planted::Bug;
-use crate::state::{Cause, Container, Pending, Phase, Replica, State, Step};
+use crate::state::{Cause, Container, Pending, Phase, Replica, State, Step, transfer_ms};
 use crate::{Name, ReplicaId};
 
 /// Drains what is not needed, and ends an update. Returns whether replicas are due; then the update is left
@@ -136,10 +136,15 @@ impl<'a> Rollout<'a> {
     pub(super) fn conclude_update(&self, pending: Option<Pending>, slice: &mut Slice) {
         let Some(deadline_ms) = self.container.deadline_ms() else { return };
         let container = self.name.clone();
+        let is_loading =
+            self.container.laggard().is_some_and(|(_, it)| it.phase == Phase::Starting);
+        let deadline_ms = deadline_ms.saturating_add(
+            u64::from(is_loading) * transfer_ms(self.container.target().image_bytes),
+        );
         if self.container.ready() >= self.container.policy.replicas {
             slice.push(Step::Promote { container });
-        } else if !self.is_draining
-            && slice.has_passed(deadline_ms)
+        } else if (self.container.is_update_hopeless()
+            || !self.is_draining && slice.has_passed(deadline_ms))
             && !Bug::NoRollback.is_planted()
             && let Some(cause) = self.cause(pending)
         {
@@ -151,12 +156,15 @@ impl<'a> Rollout<'a> {
 
     /// `None` if nothing is wrong with the new revision so far: its next replica is about to be placed.
     fn cause(&self, pending: Option<Pending>) -> Option<Cause> {
-        let Some((_, late)) = self.new.iter().find(|(_, replica)| !replica.phase.is_ready()) else {
+        let Some((_, late)) = self.container.laggard() else {
             return pending.map(|pending| Cause::Unplaced { pending });
         };
-        Some(match (late.last_exit, late.phase) {
+        let target = self.container.target();
+        let is_deaf = self.container.must_listen(target) && target.template.check.is_none();
+        Some(match (late.last_exit.filter(|exit| exit.is_own()), late.phase) {
             (Some(exit), _) => Cause::Ended { exit },
             (None, Phase::Starting | Phase::Nominated) => Cause::NotStarted,
+            (None, _) if is_deaf => Cause::NotListening,
             (None, _) => Cause::Unhealthy,
         })
     }

@@ -7,7 +7,7 @@ use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
 
 use super::placement::Draft;
 use crate::capacity::{Allocation, Host, Role};
-use crate::resources::Load;
+use crate::resources::{Load, MEMORY};
 use crate::state::{Container, Pending, Phase, Reason, Replica, Revision, Spot, State, Step};
 use crate::{NodeKey, ReplicaId};
 
@@ -128,8 +128,8 @@ impl Slice {
         for step in core::mem::take(&mut self.steps) {
             match &step {
                 Step::Place { replica, spot } | Step::Nominate { replica, spot } => {
-                    let needs = &state.containers()[&replica.container].target().template.resources;
-                    self.claims.push((spot.node, Load::of(needs, spot.gpus)));
+                    let target = state.containers()[&replica.container].target();
+                    self.claims.push((spot.node, load_at(state, target, *spot)));
                 }
                 Step::Move { .. } if slots > 0 => {
                     slots -= 1;
@@ -143,7 +143,7 @@ impl Slice {
         true
     }
 
-    fn moves(&self) -> usize {
+    pub(super) fn moves(&self) -> usize {
         self.steps.iter().filter(|step| matches!(step, Step::Move { .. })).count()
     }
 
@@ -184,7 +184,13 @@ impl Slice {
         allowed: Allowed<'_>,
     ) -> Result<Spot, Pending> {
         self.count_request(revision);
-        self.room.choose(id, revision, container.policy.strategy, allowed, &mut self.work)
+        self.room.choose(
+            id,
+            revision,
+            container.policy.effective_strategy(),
+            allowed,
+            &mut self.work,
+        )
     }
 
     /// Counts the work of finding out what the groups of a revision say.
@@ -240,4 +246,12 @@ impl Slice {
             None => Step::Drain { replica },
         });
     }
+}
+
+/// What a further replica would take at a spot, with its code.
+pub(super) fn load_at(state: &State, revision: &Revision, spot: Spot) -> Load {
+    let mut load = Load::of(&revision.template.resources, spot.gpus);
+    load.amounts[MEMORY] +=
+        state.room().host(spot.node).map_or(0, |host| host.further_code_bytes(revision));
+    load
 }

@@ -7,8 +7,8 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 
 use crate::controller::pass::Pass;
 use crate::controller::slice::Slice;
-use crate::state::{Command, Outcome, Pending, State, Step};
-use crate::{Epoch, Name, NodeKey, ReplicaId, status};
+use crate::state::{Command, Outcome, State, Step};
+use crate::{Epoch, NodeKey, ReplicaId, status};
 
 /// A dry run ends after so much work.
 const WORK_MAX: usize = 32 * SCHED_SLICE_WORK_MAX;
@@ -21,8 +21,8 @@ pub struct DryRun {
     /// What the controller would do, including what is due anyway, but for copies of images and
     /// defragmentation.
     pub steps: Vec<Step>,
-    /// The containers that would lack replicas then: how many, and why.
-    pub pending: Vec<(Name, u16, Option<Pending>)>,
+    /// The containers that would lack replicas then.
+    pub pending: Vec<status::ContainerStatus>,
     /// The replicas that would stay on nodes that are being drained.
     pub stranded: Vec<ReplicaId>,
     /// Whether the controller would be at rest then. Otherwise the rest was too much work.
@@ -81,7 +81,7 @@ impl Forecast {
         let Forecast { state, mut run, .. } = self;
         if run.outcome.is_ok() {
             let waiting = status::containers(&state).filter(|container| container.unplaced > 0);
-            run.pending = waiting.map(|it| (it.name, it.unplaced, it.pending)).collect();
+            run.pending = waiting.collect();
             let cordoned = state.nodes().values().filter(|node| node.is_cordoned);
             run.stranded = cordoned.flat_map(|node| node.replicas.values().cloned()).collect();
         }

@@ -6,6 +6,7 @@
 mod forecast;
 mod groups;
 mod nodes;
+mod shortage;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -15,6 +16,7 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 pub use forecast::{DryRun, Forecast, dry_run};
 pub use groups::{Domain, GroupStatus, group, groups};
 pub use nodes::{DrainStatus, ScarceImage, drain};
+pub use shortage::Shortage;
 
 use crate::capacity::Obstacle;
 use crate::controller::admission::{self, Numbers};
@@ -50,6 +52,8 @@ pub struct Waiting {
     pub nodes: Vec<(NodeKey, Option<Obstacle>)>,
     /// The same as counts, if it fits nowhere.
     pub pending: Option<Pending>,
+    /// What it lacks then.
+    pub shortage: Option<Shortage>,
     /// What becomes of it.
     pub prospect: Prospect,
 }
@@ -236,7 +240,8 @@ fn waiting(state: &State, name: &Name, container: &Container) -> Option<Waiting>
             })
         }
     });
-    Some(Waiting { replica, unplaced, nodes, pending, prospect })
+    let shortage = Shortage::of(state, &replica, container);
+    Some(Waiting { replica, unplaced, nodes, pending, shortage, prospect })
 }
 
 /// What a plan does for the first replica of a container that it has.

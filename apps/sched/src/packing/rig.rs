@@ -128,7 +128,7 @@ impl Rig {
         let id =
             ReplicaId { container: container.clone(), number: found.replicas.len() as u16 + 1 };
         Draft::of(&self.state)
-            .choose(&id, found.target(), found.policy.strategy, &|_| true, &mut 0)
+            .choose(&id, found.target(), found.policy.effective_strategy(), &|_| true, &mut 0)
             .ok()
     }
 
@@ -215,10 +215,7 @@ impl Rig {
             arrived.extend(replica.migration);
             if matches!(replica.phase, Phase::Starting | Phase::Draining) {
                 let phase = (replica.phase == Phase::Starting).then_some(Phase::Healthy);
-                seen.push((
-                    replica.node,
-                    Observation { epoch: replica.epoch, phase, restarts: 0, last_exit: None },
-                ));
+                seen.push((replica.node, Observation::of(replica.epoch, phase)));
             }
         }
         for (node, observation) in seen {

@@ -24,7 +24,7 @@ pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Parsed<T> {
     })
 }
 
-fn tree(json: &[u8]) -> Parsed<Value> {
+pub(super) fn tree(json: &[u8]) -> Parsed<Value> {
     if json.len() > SCHED_JSON_MAX_BYTES {
         let problem = format!("must have at most {SCHED_JSON_MAX_BYTES} bytes of JSON");
         return Err(SpecError::new("", &problem));

@@ -4,14 +4,14 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use serde::de::{Error, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::document::{self, Parsed};
 use super::{
     Constraints, HealthCheck, Policy, RestartPolicy, SchedulingStrategy, SpecError, Specification,
-    Template,
+    Template, WithoutMajority,
 };
 use crate::{Name, ResourceRequirement};
 
@@ -25,6 +25,7 @@ struct Document {
     restart: RestartPolicy,
     ports: Vec<u16>,
     check: Option<HealthCheck>,
+    without_majority: WithoutMajority,
     replicas: u16,
     update: Update,
     priority: u16,
@@ -47,7 +48,9 @@ struct Update {
 #[derive(Serialize, Deserialize)]
 #[serde(default = "default_placement", deny_unknown_fields)]
 struct Placement {
-    strategy: SchedulingStrategy,
+    /// Its default depends on `groups`.
+    #[serde(default)]
+    strategy: Option<SchedulingStrategy>,
     labels: BTreeMap<Name, Vec<Name>>,
     gpu_models: Vec<Name>,
     groups: Vec<Name>,
@@ -73,7 +76,7 @@ impl Document {
         let Constraints { labels, gpu_models, groups, partition } = template.constraints;
         let Policy { deadline_ms, min_healthy_ms, drain_ms, surge, unavailable, .. } = policy;
         let Policy { strategy, is_movable: movable, disruptions_max, .. } = policy;
-        let labels = to_map(labels);
+        let (labels, strategy) = (to_map(labels), Some(strategy));
         let placement =
             Placement { strategy, labels, gpu_models, groups, partition, movable, disruptions_max };
         Document {
@@ -84,6 +87,7 @@ impl Document {
             restart: template.restart,
             ports: template.ports,
             check: template.check,
+            without_majority: template.without_majority,
             replicas: policy.replicas,
             update: Update { deadline_ms, min_healthy_ms, drain_ms, surge, unavailable },
             priority: policy.priority,
@@ -93,7 +97,17 @@ impl Document {
         }
     }
 
+    fn into_specification(self) -> Parsed<Specification> {
+        let image = self.image.as_deref().map_or(Err("is required"), str::parse);
+        let image = image.map_err(|problem| SpecError::new("image", problem))?;
+        Ok(Specification { image, policy: self.policy(), template: self.into_template() })
+    }
+
     fn policy(&self) -> Policy {
+        let default_strategy = match self.placement.groups[..] {
+            [] => SchedulingStrategy::Spread,
+            _ => SchedulingStrategy::BestFit,
+        };
         Policy {
             replicas: self.replicas,
             deadline_ms: self.update.deadline_ms,
@@ -102,7 +116,7 @@ impl Document {
             surge: self.update.surge,
             unavailable: self.update.unavailable,
             reserved: self.reserved,
-            strategy: self.placement.strategy,
+            strategy: self.placement.strategy.unwrap_or(default_strategy),
             priority: self.priority,
             disruptions_max: self.placement.disruptions_max,
             is_movable: self.placement.movable,
@@ -114,7 +128,16 @@ impl Document {
         let Placement { labels, gpu_models, groups, partition, .. } = self.placement;
         let (environment, labels) = (Vec::from_iter(environment), Vec::from_iter(labels));
         let constraints = Constraints { labels, gpu_models, groups, partition };
-        Template { arguments, environment, resources, constraints, restart, ports, check }
+        Template {
+            arguments,
+            environment,
+            resources,
+            constraints,
+            restart,
+            ports,
+            check,
+            without_majority: self.without_majority,
+        }
     }
 }
 
@@ -131,11 +154,7 @@ impl Specification {
     /// # Errors
     /// The first field that is wrong.
     pub fn parse(json: &[u8]) -> Parsed<Specification> {
-        let document: Document = document::parse(json)?;
-        let image = document.image.as_deref().map_or(Err("is required"), str::parse);
-        let image = image.map_err(|problem| SpecError::new("image", problem))?;
-        let specification =
-            Specification { image, policy: document.policy(), template: document.into_template() };
+        let specification = document::parse::<Document>(json)?.into_specification()?;
         specification.validate()?;
         Ok(specification)
     }
@@ -145,4 +164,22 @@ impl Specification {
         let image = Some(self.image.to_string());
         document::to_json(&Document::new(image, self.template.clone(), self.policy))
     }
+}
+
+/// For documents in other formats. The result is not validated.
+impl<'de> Deserialize<'de> for Specification {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Document::deserialize(deserializer)?.into_specification().map_err(D::Error::custom)
+    }
+}
+
+/// Parses `{"replicas": NUMBER}`.
+///
+/// # Errors
+/// If it is anything else.
+pub fn parse_scale(json: &[u8]) -> Parsed<u16> {
+    let tree = document::tree(json).unwrap_or_default();
+    let count = tree.as_object().filter(|it| it.len() == 1).and_then(|_| tree["replicas"].as_u64());
+    let problem = r#"expected {"replicas": NUMBER}, with a whole number from 0 to 65535"#;
+    count.and_then(|it| it.try_into().ok()).ok_or_else(|| SpecError::new("", problem))
 }

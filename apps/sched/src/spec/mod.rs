@@ -13,10 +13,11 @@ mod validate;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::codec::{choice, record};
+use base::codec::{Codec, Decoded, Reader, Writer, choice, ensure, record};
 use serde::{Deserialize, Serialize};
 
 pub use image::ImageReference;
+pub use json::parse_scale;
 pub use placement::{Constraints, Group, PlacementGroup, SchedulingStrategy, Settings};
 pub use validate::SpecError;
 
@@ -59,9 +60,63 @@ pub struct Template {
     pub ports: Vec<u16>,
     /// Without a check, a program is healthy while it runs.
     pub check: Option<HealthCheck>,
+    /// What happens while its node cannot reach a majority.
+    pub without_majority: WithoutMajority,
 }
 
-record!(Template { arguments, environment, resources, constraints, restart, ports, check });
+// Extensions are flags in the byte of the restart policy, so a template without them keeps its released form.
+const KEEPS_RUNNING: u8 = 0x80;
+const HAS_RESTART_AFTER: u8 = 0x40;
+
+impl Template {
+    pub(crate) fn keeps_running(&self) -> bool {
+        self.without_majority == WithoutMajority::KeepRunning
+    }
+
+    pub(crate) fn restart_after(&self) -> Option<u16> {
+        self.check.as_ref()?.restart_after
+    }
+}
+
+impl Codec for Template {
+    fn write(&self, writer: &mut Writer<'_>) {
+        self.arguments.write(writer);
+        self.environment.write(writer);
+        self.resources.write(writer);
+        self.constraints.write(writer);
+        let flags = u8::from(self.keeps_running()) * KEEPS_RUNNING
+            + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER;
+        self.ports.write(writer.u8(self.restart as u8 | flags));
+        self.check.write(writer);
+        self.restart_after().iter().for_each(|count| count.write(writer));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Decoded<Template> {
+        let (arguments, environment) = (Codec::read(reader)?, Codec::read(reader)?);
+        let (resources, constraints) = (Codec::read(reader)?, Codec::read(reader)?);
+        let flags = reader.u8()?;
+        let restart = Codec::from_bytes(&[flags & !(KEEPS_RUNNING | HAS_RESTART_AFTER)])?;
+        let (ports, mut check) = (Codec::read(reader)?, Option::<HealthCheck>::read(reader)?);
+        if flags & HAS_RESTART_AFTER != 0 {
+            ensure(check.is_some())?;
+            check.get_or_insert_default().restart_after = Some(reader.u16()?);
+        }
+        let without_majority = match flags & KEEPS_RUNNING {
+            0 => WithoutMajority::Stop,
+            _ => WithoutMajority::KeepRunning,
+        };
+        Ok(Template {
+            arguments,
+            environment,
+            resources,
+            constraints,
+            restart,
+            ports,
+            check,
+            without_majority,
+        })
+    }
+}
 
 impl Default for Template {
     fn default() -> Template {
@@ -73,6 +128,7 @@ impl Default for Template {
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],
             check: None,
+            without_majority: WithoutMajority::Stop,
         }
     }
 }
@@ -91,6 +147,16 @@ pub enum RestartPolicy {
 
 choice!(RestartPolicy { 0 => Always, 1 => OnFailure, 2 => Never });
 
+/// What a replica does when the lease of its node runs out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WithoutMajority {
+    /// It stops, so that it never runs beside its successor.
+    Stop,
+    /// It runs until its node learns that it has a successor. Its epoch still fences it from the store.
+    KeepRunning,
+}
+
 /// How the owner of a replica checks its first port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -101,13 +167,15 @@ pub struct HealthCheck {
     pub interval_ms: u32,
     /// The longest time for a check.
     pub timeout_ms: u32,
+    /// After so many failed checks in a row the program is ended, and its restart policy applies.
+    pub restart_after: Option<u16>,
 }
 
-record!(HealthCheck { path, interval_ms, timeout_ms });
+record!(HealthCheck { path, interval_ms, timeout_ms; restart_after });
 
 impl Default for HealthCheck {
     fn default() -> HealthCheck {
-        HealthCheck { path: None, interval_ms: 1_000, timeout_ms: 1_000 }
+        HealthCheck { path: None, interval_ms: 1_000, timeout_ms: 1_000, restart_after: None }
     }
 }
 
@@ -153,6 +221,16 @@ record!(Policy {
 });
 
 impl Policy {
+    /// Its strategy, unless there is nothing to spread.
+    pub(crate) fn effective_strategy(&self) -> SchedulingStrategy {
+        match self.strategy {
+            SchedulingStrategy::Spread if self.replicas_and_reserved() < 2 => {
+                SchedulingStrategy::BestFit
+            }
+            strategy => strategy,
+        }
+    }
+
     /// The number of replicas and reservations.
     pub(crate) fn replicas_and_reserved(&self) -> usize {
         usize::from(self.replicas) + usize::from(self.reserved)

@@ -29,18 +29,20 @@ pub enum SchedulingStrategy {
     /// The one with the lowest number.
     FirstFit,
     /// The one on which the least capacity becomes unusable.
-    #[default]
     BestFit,
     /// All waiting replicas are packed together, on as few nodes as can be found in the time for a plan.
     BinPack,
+    /// The best fit among those with the fewest replicas of the same revision.
+    #[default]
+    Spread,
 }
 
-choice!(SchedulingStrategy { 0 => FirstFit, 1 => BestFit, 2 => BinPack });
+choice!(SchedulingStrategy { 0 => FirstFit, 1 => BestFit, 2 => BinPack, 3 => Spread });
 
 impl SchedulingStrategy {
     /// Its name in JSON.
     pub fn as_str(self) -> &'static str {
-        ["first_fit", "best_fit", "bin_pack"][self as usize]
+        ["first_fit", "best_fit", "bin_pack", "spread"][self as usize]
     }
 }
 

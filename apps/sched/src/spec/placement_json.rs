@@ -2,7 +2,8 @@
 
 use alloc::vec::Vec;
 
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::document::{self, Parsed};
@@ -32,7 +33,20 @@ enum Rule {
     Partition,
 }
 
+/// For documents in other formats. The result is not validated.
+impl<'de> Deserialize<'de> for Group {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        GroupDocument::deserialize(deserializer)?.into_group().map_err(D::Error::custom)
+    }
+}
+
 impl GroupDocument {
+    fn into_group(self) -> Parsed<Group> {
+        let (rule, is_hard) = (self.rule()?, self.hard.unwrap_or(true));
+        let GroupDocument { domain, members_min, near, apart, .. } = self;
+        Ok(Group { rule, domain, is_hard, members_min, near, apart })
+    }
+
     fn rule(&self) -> Parsed<Option<PlacementGroup>> {
         let GroupDocument { rule, max_skew, per_domain_max, partitions, .. } = *self;
         let lacks = |needed, parameter: Option<u16>| parameter.is_some() && rule != Some(needed);
@@ -56,10 +70,7 @@ impl Group {
     /// # Errors
     /// The first field that is wrong.
     pub fn parse(json: &[u8]) -> Parsed<Group> {
-        let document: GroupDocument = document::parse(json)?;
-        let (rule, is_hard) = (document.rule()?, document.hard.unwrap_or(true));
-        let GroupDocument { domain, members_min, near, apart, .. } = document;
-        let group = Group { rule, domain, is_hard, members_min, near, apart };
+        let group = document::parse::<GroupDocument>(json)?.into_group()?;
         group.validate()?;
         Ok(group)
     }

@@ -192,6 +192,7 @@ impl HealthCheck {
                 "must be ASCII without spaces; percent-encode the rest",
             )?;
         }
+        between("check.restart_after", self.restart_after.unwrap_or(1).into(), 1, u16::MAX.into())?;
         duration("check.interval_ms", self.interval_ms, CHECK_MIN_MS)?;
         duration("check.timeout_ms", self.timeout_ms, CHECK_MIN_MS)
     }

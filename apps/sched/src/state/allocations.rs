@@ -97,13 +97,11 @@ impl State {
             else {
                 continue;
             };
-            if allocation.load().fits(&self.room.left(host, &host.held)) {
+            let [now, later] = host.needs_of_nominee(&allocation);
+            if now.fits(&self.room.left(host, &host.held)) {
                 self.change(&allocation.id, Replica { phase: Phase::Starting, ..replica });
                 self.note_change(&allocation.id.container);
-            } else if !allocation
-                .load()
-                .fits(&self.room.left(host, &host.held.minus(&host.leaving)))
-            {
+            } else if !later.fits(&self.room.left(host, &host.held.minus(&host.leaving))) {
                 self.remove_replica(&allocation.id);
             }
         }

@@ -16,13 +16,15 @@ impl State {
         let command = Command::decode(command)
             .map_err(|_| Refusal::new(RefusalKind::Invalid, "", "the command is malformed"))?;
         Refusal::conflict_unless(index > self.index, "the state is ahead of the command")?;
-        let before = (self.index, self.clock_ms);
+        let before = (self.index, self.clock_ms, self.is_extended);
+        self.is_extended = self.is_extended || command.extension().is_some();
         (self.index, self.clock_ms) = (index, clock_ms.max(self.clock_ms));
         let outcome = self.execute(command);
         if matches!(outcome, Err(_) | Ok(Effect::Unchanged)) {
-            (self.index, self.clock_ms) = before;
+            (self.index, self.clock_ms, self.is_extended) = before;
         } else {
             self.admit_nominees();
+            self.trim_vacancies();
         }
         outcome
     }
@@ -30,15 +32,20 @@ impl State {
     fn execute(&mut self, command: Command) -> Outcome {
         match command {
             Command::PutImage { name, digest, size_bytes, members } => {
-                self.put_image(name, digest, size_bytes, members)
+                self.put_image(name, digest, size_bytes, members, 0)
+            }
+            Command::PutLargeImage { name, digest, size_bytes, members, code_bytes } => {
+                self.put_image(name, digest, size_bytes, members, code_bytes)
             }
             Command::DeleteImage { name } => Ok(match self.image_names.remove(&name) {
                 Some(_) => Effect::Deleted,
                 None => Effect::Unchanged,
             }),
             Command::PutContainer { name, specification } => {
-                self.put_container(name, specification)
+                self.put_container(name, specification, false)
             }
+            Command::Scale { name, replicas } => self.scale(name, replicas),
+            Command::Restart { name, number } => self.restart(name, number),
             Command::DeleteContainer { name } => Ok(self.delete_container(&name)),
             Command::PutGroup { name, group } => self.put_group(name, group),
             Command::DeleteGroup { name } => self.delete_group(&name),
@@ -48,6 +55,8 @@ impl State {
             Command::Join { node, boot, previous, profile } => {
                 self.join(node, boot, previous, profile)
             }
+            Command::Rejoin { node, previous, kept } => self.rejoin(node, previous, &kept),
+            Command::Extend => Ok(Effect::Updated),
             Command::Conclude { node, session, endings } => {
                 Refusal::conflict_unless(self.has_session(node, session), "the session has ended")?;
                 endings.iter().for_each(|(epoch, ending)| _ = self.conclude(node, *epoch, *ending));
@@ -72,14 +81,18 @@ impl State {
             }
             Command::Plan { term, view, steps, is_atomic } => {
                 self.check_term(term)?;
-                Refusal::conflict_unless(view < self.index, "the plan is ahead of the state")?;
-                let skipped = match is_atomic {
-                    true => self.try_all(&steps, view).map_or(steps.len(), |()| 0),
-                    false => steps.iter().filter(|step| self.try_one(step, view).is_none()).count(),
-                };
-                Ok(Effect::Planned { skipped: skipped as u16 })
+                self.carry_out(&steps, view, is_atomic)
             }
         }
+    }
+
+    fn carry_out(&mut self, steps: &[Step], view: LogIndex, is_atomic: bool) -> Outcome {
+        Refusal::conflict_unless(view < self.index, "the plan is ahead of the state")?;
+        let skipped = match is_atomic {
+            true => self.try_all(steps, view).map_or(steps.len(), |()| 0),
+            false => steps.iter().filter(|step| self.try_one(step, view).is_none()).count(),
+        };
+        Ok(Effect::Planned { skipped: skipped as u16 })
     }
 
     /// A proposal of a deposed leader is forwarded to the next one, so the log alone does not keep it out.

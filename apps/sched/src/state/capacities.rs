@@ -23,6 +23,10 @@ pub(crate) const MIGRATION_BYTES: usize = 13;
 pub(crate) const MOVE_BYTES: usize = SCHED_NAME_MAX_BYTES + 45;
 /// Without the characters of its name, its revisions and its replicas.
 pub(crate) const CONTAINER_BYTES: usize = 103;
+// What extensions add to those. A vacancy takes the place of a replica, and is larger.
+const IMAGE_EXTENSION_BYTES: usize = 4;
+const CONTAINER_EXTENSION_BYTES: usize = 25;
+const REPLICA_EXTENSION_BYTES: usize = 11;
 
 /// The limits of a state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +71,13 @@ impl Capacities {
             + SCHED_MIGRATIONS_MAX * MIGRATION_BYTES
             + SCHED_HISTORY_MAX * MOVE_BYTES
             + self.settings_bytes
+            + self.extension_bytes_max()
+    }
+
+    pub(crate) const fn extension_bytes_max(&self) -> usize {
+        self.images * IMAGE_EXTENSION_BYTES
+            + self.containers * CONTAINER_EXTENSION_BYTES
+            + self.placed_max() * REPLICA_EXTENSION_BYTES
     }
 
     pub(super) const fn placed_max(&self) -> usize {
@@ -80,6 +91,7 @@ pub(crate) struct Usage {
     pub(super) wanted: usize,
     pub(super) migrations: usize,
     pub(super) nominees: usize,
+    pub(super) vacancies: usize,
     pub(super) settings_bytes: usize,
 }
 

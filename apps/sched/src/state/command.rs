@@ -4,7 +4,7 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::LogIndex;
-use base::codec::{DecodeError, choice, ensure, record};
+use base::codec::{Codec, DecodeError, Decoded, Reader, Writer, choice, ensure};
 use base::limits::{SCHED_BATCH_MAX, SCHED_COMMAND_MAX_BYTES};
 use crypto::Digest;
 
@@ -21,10 +21,17 @@ pub enum Command {
     /// Starts to copy an image that a node has stored. It gets the name when enough nodes hold it.
     /// `members` is the size of the cluster, whose nodes may not have joined yet.
     PutImage { name: Name, digest: Digest, size_bytes: u32, members: u16 },
+    /// The same for an image whose translated code takes so much of the memory for replicas.
+    PutLargeImage { name: Name, digest: Digest, size_bytes: u32, members: u16, code_bytes: u32 },
     /// Removes a name. The image stays while another name or a container uses it.
     DeleteImage { name: Name },
     /// Creates, scales or updates a container.
     PutContainer { name: Name, specification: Specification },
+    /// Changes only the wanted number of replicas.
+    Scale { name: Name, replicas: u16 },
+    /// Restarts the replica with this number where it is, or else all in a rolling update. Replicas that
+    /// have ended for good run again.
+    Restart { name: Name, number: Option<u16> },
     /// Drains all replicas of a container, and then forgets it.
     DeleteContainer { name: Name },
     /// Creates or changes a group. Replicas that have a node keep it, until the controller moves them.
@@ -39,6 +46,11 @@ pub enum Command {
     Migrate { replica: ReplicaId, to: Spot },
     /// Begins a session of a node, if its last one is `previous` (0 for none). That one ends.
     Join { node: NodeKey, boot: u64, previous: LogIndex, profile: Rc<Profile> },
+    /// Follows the expired session `previous` of the same start. The node has kept these replicas running,
+    /// and gets back those that have no successor.
+    Rejoin { node: NodeKey, previous: LogIndex, kept: Vec<Epoch> },
+    /// Does nothing but enable [extensions](Command::extension).
+    Extend,
     /// What a node runs and which images it holds, compared with the state at index `view`.
     Report {
         node: NodeKey,
@@ -77,6 +89,11 @@ choice!(Command {
     13 => Migrate { replica, to },
     14 => Conclude { node, session, endings },
     15 => Measure { epoch, measurement },
+    16 => Extend,
+    17 => PutLargeImage { name, digest, size_bytes, members, code_bytes },
+    18 => Scale { name, replicas },
+    19 => Restart { name, number },
+    20 => Rejoin { node, previous, kept },
 });
 
 /// A decision of the controller.
@@ -98,7 +115,7 @@ pub enum Step {
     Drain { replica: ReplicaId },
     /// Ends an update whose replicas are all healthy.
     Promote { container: Name },
-    /// Ends an update whose deadline has passed.
+    /// Ends an update whose deadline has passed, or whose replicas keep failing.
     RollBack { container: Name, cause: Cause },
     /// Tells a node to fetch an image.
     Copy { digest: Digest, node: NodeKey },
@@ -136,9 +153,35 @@ pub struct Observation {
     pub restarts: u32,
     /// How its program has last ended.
     pub last_exit: Option<Exit>,
+    /// Whether it is the first of its container to wait for connections.
+    pub has_listened: bool,
 }
 
-record!(Observation { epoch, phase, restarts, last_exit });
+impl Observation {
+    /// That of a program that has never ended.
+    pub fn of(epoch: Epoch, phase: Option<Phase>) -> Observation {
+        Observation { epoch, phase, restarts: 0, last_exit: None, has_listened: false }
+    }
+}
+
+/// `has_listened` is an extension, and shares a byte with the tag of `phase`.
+impl Codec for Observation {
+    fn write(&self, writer: &mut Writer<'_>) {
+        writer
+            .u64(self.epoch.0)
+            .u8(u8::from(self.has_listened) << 1 | u8::from(self.phase.is_some()));
+        self.phase.iter().for_each(|phase| phase.write(writer));
+        self.last_exit.write(writer.u32(self.restarts));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Decoded<Observation> {
+        let (epoch, flags) = (Epoch(reader.u64()?), reader.u8()?);
+        ensure(flags < 4)?;
+        let phase = if flags & 1 == 1 { Some(Phase::read(reader)?) } else { None };
+        let (restarts, last_exit) = (reader.u32()?, Codec::read(reader)?);
+        Ok(Observation { epoch, phase, restarts, last_exit, has_listened: flags >= 2 })
+    }
+}
 
 impl Command {
     /// The bytes to propose.

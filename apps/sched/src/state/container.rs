@@ -10,7 +10,7 @@ use base::codec::{choice, record};
 use crypto::Digest;
 
 use super::capacities::CONTAINER_BYTES;
-use super::{Exit, Failure, Migration};
+use super::{Exit, Failure, Former, Migration, Vacancy};
 use crate::encoding::encoded_bytes;
 use crate::spec::{ImageReference, Policy, Specification, Template};
 use crate::{Epoch, GpuSet, Name, NodeKey};
@@ -36,18 +36,16 @@ pub struct Container {
     pub(super) last_revision: u32,
     /// The last command that may have made a plan for it wrong.
     pub(super) changed: LogIndex,
+    /// The replica that has made its last update fail, or else the last one that was replaced.
+    pub previous: Option<Former>,
+    /// The first revision that has waited for connections, or 0.
+    pub(super) listens_since: u32,
+    pub(crate) vacancies: Vec<Vacancy>,
 }
 
 record!(Container {
-    policy,
-    stable,
-    update,
-    failure,
-    is_deleted,
-    replicas,
-    revisions,
-    last_revision,
-    changed
+    policy, stable, update, failure, is_deleted, replicas, revisions, last_revision, changed;
+    previous, listens_since, vacancies
 });
 
 /// What the replicas of a container run. It never changes.
@@ -59,15 +57,22 @@ pub struct Revision {
     pub digest: Digest,
     /// Its size.
     pub image_bytes: u32,
+    /// Its [`super::Image::code_bytes`].
+    pub code_bytes: u32,
     /// The name by which the user has chosen it.
     pub image_name: Option<Name>,
     /// Everything else.
     pub template: Template,
 }
 
-record!(Revision { number, digest, image_bytes, image_name, template });
+record!(Revision { number, digest, image_bytes, image_name, template; code_bytes });
 
 impl Revision {
+    /// Whether both run the same program in the same way.
+    pub(super) fn is_like(&self, other: &Revision) -> bool {
+        self.digest == other.digest && self.template == other.template
+    }
+
     /// A reference that leads to its image, whatever happens to the name.
     pub fn image(&self) -> ImageReference {
         ImageReference::Pinned { name: self.image_name.clone(), digest: self.digest }
@@ -118,10 +123,16 @@ pub struct Replica {
     pub revision: u32,
     /// What it does.
     pub phase: Phase,
-    /// How often its owner has started its program again.
+    /// How often its program was started again, here or as the replicas that it has replaced.
     pub restarts: u32,
     /// How its program has last ended.
     pub last_exit: Option<Exit>,
+    /// When the log has learnt of that, or 0 if that is not known.
+    pub last_exit_unix_seconds: u32,
+    /// How often its program has failed since it was placed, or was last ready.
+    pub crashes: u8,
+    /// Its owner restarts it when this changes.
+    pub restart_requests: u8,
     /// The cluster's clock when it was placed, or its last migration has ended.
     pub settled_ms: u64,
     /// How many of its migrations have failed in a row, unless a node was lost.
@@ -131,18 +142,12 @@ pub struct Replica {
 }
 
 record!(Replica {
-    node,
-    gpus,
-    epoch,
-    origin,
-    revision,
-    phase,
-    restarts,
-    last_exit,
-    settled_ms,
-    failures,
-    migration
+    node, gpus, epoch, origin, revision, phase, restarts, last_exit, settled_ms, failures, migration;
+    last_exit_unix_seconds, crashes, restart_requests
 });
+
+/// An update is given up when one of its replicas has failed so often without becoming ready.
+const CRASHES_MAX: u8 = 3;
 
 /// Failed migrations are forgiven after this time.
 const FAILURES_COUNT_MS: u64 = 600_000;
@@ -190,6 +195,11 @@ choice!(Phase {
 });
 
 impl Phase {
+    /// Whether its owner is to keep its program running.
+    pub fn is_active(self) -> bool {
+        matches!(self, Phase::Starting | Phase::Running | Phase::Healthy | Phase::BackingOff)
+    }
+
     /// Whether the replica has ended for good. Then it has no owner and no resources.
     pub fn is_final(self) -> bool {
         matches!(self, Phase::Succeeded | Phase::Failed)
@@ -248,6 +258,45 @@ impl Container {
     /// The cluster's clock at which the update is rolled back, unless it makes progress.
     pub fn deadline_ms(&self) -> Option<u64> {
         Some(self.update?.progress_ms.saturating_add(self.policy.deadline_ms.into()))
+    }
+
+    /// The replica of the update that is furthest from being ready, with its number.
+    pub(crate) fn laggard(&self) -> Option<(u16, &Replica)> {
+        let revision = self.update?.revision;
+        let replicas = self.replicas.iter().map(|(number, it)| (*number, &**it));
+        let late = replicas.filter(|(_, it)| {
+            it.revision == revision
+                && !it.phase.is_ready()
+                && !matches!(it.phase, Phase::Draining | Phase::Reserved)
+        });
+        late.min_by_key(|(_, it)| (it.phase != Phase::Failed, !it.crashes, it.phase.is_dormant()))
+    }
+
+    /// Whether waiting for the deadline of its update would be of no use.
+    pub(crate) fn is_update_hopeless(&self) -> bool {
+        self.laggard().is_some_and(|(_, it)| {
+            it.crashes >= if it.phase == Phase::Failed { 1 } else { CRASHES_MAX }
+        })
+    }
+
+    /// The replica that is failing in the update, or that has made the last one fail.
+    pub fn failed_replica(&self) -> Option<Former> {
+        let failing = self.laggard().filter(|(_, it)| it.crashes > 0).map(Former::of);
+        failing
+            .or(self.previous.filter(|it| Some(it.revision) == self.failure.map(|it| it.revision)))
+    }
+
+    /// Whether replicas of a revision are healthy only once they wait for connections. Programs have a port
+    /// by default, so only one that was seen to use it makes its container a server.
+    pub fn must_listen(&self, revision: &Revision) -> bool {
+        (1..=revision.number).contains(&self.listens_since) && !revision.template.ports.is_empty()
+    }
+
+    /// Whether it would be news that a replica of this revision waits for connections.
+    pub(crate) fn awaits_listener(&self, revision: &Revision) -> bool {
+        [self.stable, self.target_number()].contains(&revision.number)
+            && !revision.template.ports.is_empty()
+            && !self.must_listen(revision)
     }
 
     pub(super) fn target_number(&self) -> u32 {

@@ -9,20 +9,38 @@ use base::LogIndex;
 
 use super::capacities::check_room;
 use super::{
-    Cause, Container, Effect, Failure, Outcome, Refusal, RefusalKind, Revision, State, Update,
+    Cause, Container, Effect, Failure, Former, Image, Outcome, Refusal, RefusalKind, Revision,
+    State, Update,
 };
 use crate::spec::{ImageReference, Specification};
 use crate::{Name, ReplicaId};
 
 impl State {
-    pub(super) fn put_container(&mut self, name: Name, specification: Specification) -> Outcome {
+    pub(super) fn existing(&self, name: &Name) -> Result<&Container, Refusal> {
+        let container = self.containers.get(name).filter(|it| !it.is_deleted);
+        container.ok_or_else(|| Refusal::new(RefusalKind::Absent, "", "no such container"))
+    }
+
+    pub(super) fn scale(&mut self, name: Name, replicas: u16) -> Outcome {
+        let mut specification = self.existing(&name)?.specification();
+        specification.policy.replicas = replicas;
+        self.put_container(name, specification, false)
+    }
+
+    /// A restart makes a new revision even if nothing has changed.
+    pub(super) fn put_container(
+        &mut self,
+        name: Name,
+        specification: Specification,
+        is_restart: bool,
+    ) -> Outcome {
         specification.validate()?;
         let Specification { image, template, policy } = specification;
         let digest = self.resolve(&image).ok_or_else(|| {
             Refusal::new(RefusalKind::Conflict, "image", &format!("there is no image {image}"))
         })?;
         self.check_groups("placement.groups", &template.constraints.groups)?;
-        let image_bytes = self.images[&digest].size_bytes;
+        let Image { size_bytes: image_bytes, code_bytes, .. } = self.images[&digest];
         let image_name = match image {
             ImageReference::Named { name } => Some(name),
             ImageReference::Pinned { name, .. } => name,
@@ -38,13 +56,16 @@ impl State {
             revisions: Vec::new(),
             last_revision: 0,
             changed: self.index,
+            previous: None,
+            listens_since: 0,
+            vacancies: Vec::new(),
         });
         container.policy = policy;
         let number = container.last_revision.checked_add(1).ok_or_else(|| {
             Refusal::new(RefusalKind::Full, "", "the container has had too many revisions")
         })?;
-        let revision = Revision { number, digest, image_bytes, image_name, template };
-        let effect = container.aim_at(revision, self.clock_ms);
+        let revision = Revision { number, digest, image_bytes, code_bytes, image_name, template };
+        let effect = container.aim_at(revision, is_restart, self.clock_ms);
         if before == Some(&container) {
             return Ok(Effect::Unchanged);
         }
@@ -54,6 +75,7 @@ impl State {
             (update.ready_max, update.progress_ms) = (0, self.clock_ms);
         }
         container.drop_unused_revisions();
+        container.drop_stale_records();
         self.check_room_for(&name, &container)?;
         self.take_container(&name);
         self.store_container(name, container);
@@ -79,6 +101,7 @@ impl State {
         Rc::make_mut(&mut self.demand).remove(container);
         (container.policy.replicas, container.policy.reserved) = (0, 0);
         (container.is_deleted, container.update, container.changed) = (true, None, self.index);
+        container.drop_stale_records();
         let numbers: Vec<u16> = container.replicas.keys().copied().collect();
         for number in numbers {
             self.drain(&ReplicaId { container: name.clone(), number });
@@ -113,14 +136,20 @@ impl State {
         let container = self.containers.get_mut(name)?;
         (container.ready() >= container.policy.replicas).then_some(())?;
         container.stable = container.update.take()?.revision;
+        container.drop_stale_records();
         self.release_unused(name);
         Some(())
     }
 
     pub(super) fn roll_back(&mut self, name: &Name, cause: Cause) -> Option<()> {
         let container = self.containers.get_mut(name)?;
-        (container.deadline_ms()? <= self.clock_ms).then_some(())?;
+        (container.deadline_ms()? <= self.clock_ms || container.is_update_hopeless())
+            .then_some(())?;
+        if self.is_extended {
+            container.previous = container.laggard().map(Former::of).or(container.previous);
+        }
         container.failure = Some(Failure { revision: container.update.take()?.revision, cause });
+        container.drop_stale_records();
         self.release_unused(name);
         Some(())
     }
@@ -165,10 +194,10 @@ impl State {
 
 impl Container {
     /// Makes `wanted` the target, or the stable or target revision if that is the same but for its number.
-    fn aim_at(&mut self, wanted: Revision, clock_ms: u64) -> Effect {
+    fn aim_at(&mut self, wanted: Revision, is_restart: bool, clock_ms: u64) -> Effect {
         let is_like = |number| {
-            let known = self.revision(number).filter(|_| !self.is_deleted);
-            known.is_some_and(|it| it.digest == wanted.digest && it.template == wanted.template)
+            let known = self.revision(number).filter(|_| !self.is_deleted && !is_restart);
+            known.is_some_and(|it| it.is_like(&wanted))
         };
         if is_like(self.target_number()) {
             return Effect::Updated;

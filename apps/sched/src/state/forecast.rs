@@ -41,7 +41,7 @@ impl State {
                 Phase::Starting if replica.origin > since => Some(Phase::Healthy),
                 _ => continue,
             };
-            let seen = Observation { epoch: replica.epoch, phase, restarts: 0, last_exit: None };
+            let seen = Observation::of(replica.epoch, phase);
             has_changed |= self.observe(replica.node, &seen).is_some();
         }
         self.admit_nominees();

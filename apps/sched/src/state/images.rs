@@ -8,6 +8,7 @@ use base::{LiteMap, LogIndex};
 use crypto::Digest;
 
 use super::capacities::check_room;
+use super::extensions::SMALL_IMAGE_MAX_BYTES;
 use super::{Effect, Outcome, Refusal, RefusalKind, State};
 use crate::capacity::Capacity;
 use crate::planted::Bug;
@@ -20,6 +21,9 @@ use crate::{Name, NodeKey};
 pub struct Image {
     /// Its size.
     pub size_bytes: u32,
+    /// The memory for replicas that its translated code takes, once on each node that has any of them. It is 0
+    /// for code that fits the nodes' own budget.
+    pub code_bytes: u32,
     /// Whether enough nodes have held it. Only then can containers use it.
     pub is_accepted: bool,
     /// The nodes that have a copy, or are to fetch one.
@@ -32,7 +36,7 @@ pub struct Image {
     members: u16,
 }
 
-record!(Image { size_bytes, is_accepted, holders, since, members; users });
+record!(Image { size_bytes, is_accepted, holders, since, members; users, code_bytes });
 
 impl Image {
     /// Changes a node's part in keeping it, and the disk space that this takes.
@@ -139,6 +143,7 @@ impl State {
         digest: Digest,
         size_bytes: u32,
         members: u16,
+        code_bytes: u32,
     ) -> Outcome {
         if !is_valid_size(size_bytes) {
             let problem = format!("an image has 1 to {WASM_MODULE_MAX_BYTES} bytes");
@@ -151,15 +156,21 @@ impl State {
         check_room(self.images.len() + usize::from(known.is_none()), max, "images")?;
         check_room(self.image_names.len() + usize::from(before.is_none()), max, "names of images")?;
         let accepted = ImageName { current: Some(digest), upload: None };
-        if before == Some(accepted) {
+        // Another version may translate it to another size, but replicas keep what they were placed with.
+        let code_bytes = known.filter(|it| it.users > 0).map_or(code_bytes, |it| it.code_bytes);
+        if before == Some(accepted) && known.is_some_and(|it| it.code_bytes == code_bytes) {
             return Ok(Effect::Unchanged);
         }
         let (since, holders) = (self.index, LiteMap::new());
-        let image = Image { size_bytes, is_accepted: false, holders, users: 0, since, members };
-        self.images.entry(digest).or_insert(image).members = members;
+        let image =
+            Image { size_bytes, code_bytes, is_accepted: false, holders, users: 0, since, members };
+        let image = self.images.entry(digest).or_insert(image);
+        (image.members, image.code_bytes) = (members, code_bytes);
+        let timeout_ms =
+            SCHED_UPLOAD_TIMEOUT_MS + transfer_ms(size_bytes.saturating_sub(SMALL_IMAGE_MAX_BYTES));
         let current = before.and_then(|entry| entry.current);
-        let upload = (current != Some(digest))
-            .then_some((digest, self.clock_ms.saturating_add(SCHED_UPLOAD_TIMEOUT_MS)));
+        let upload =
+            (current != Some(digest)).then_some((digest, self.clock_ms.saturating_add(timeout_ms)));
         self.image_names.insert(name.clone(), ImageName { current, upload });
         self.accept_uploads();
         Ok(match (self.upload(name.as_str(), digest), current) {
@@ -232,4 +243,9 @@ impl State {
 
 pub(super) fn is_valid_size(size_bytes: u32) -> bool {
     (1..=WASM_MODULE_MAX_BYTES).contains(&(size_bytes as usize))
+}
+
+/// The time that a slow node may take to fetch and translate so much of an image: 4 s for each whole MiB.
+pub(crate) fn transfer_ms(size_bytes: u32) -> u64 {
+    u64::from(size_bytes >> 20) * 4_000
 }

@@ -38,9 +38,13 @@ pub enum Reason {
     Defragmentation,
     /// It breaks a rule of a group where it is.
     Group,
+    /// Another node has fewer replicas of its container.
+    Spread,
 }
 
-choice!(Reason { 0 => Request, 1 => Drain, 2 => Preemption, 3 => Defragmentation, 4 => Group });
+choice!(Reason {
+    0 => Request, 1 => Drain, 2 => Preemption, 3 => Defragmentation, 4 => Group, 5 => Spread,
+});
 
 impl Reason {
     /// The word for users.
@@ -51,6 +55,7 @@ impl Reason {
             Reason::Preemption => "preemption",
             Reason::Defragmentation => "defragmentation",
             Reason::Group => "group",
+            Reason::Spread => "spread",
         }
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod capacities;
 mod command;
 mod container;
 mod containers;
+mod extensions;
 mod forecast;
 mod groups;
 mod images;
@@ -17,6 +18,7 @@ mod nodes;
 mod outcome;
 mod reasons;
 mod replicas;
+mod restarts;
 mod snapshot;
 
 use alloc::collections::BTreeMap;
@@ -30,11 +32,15 @@ pub use capacities::Capacities;
 use capacities::Usage;
 pub use command::{Command, Observation, Step};
 pub use container::{Container, Phase, Replica, Revision, Spot, Update};
+pub(crate) use extensions::SMALL_IMAGE_MAX_BYTES;
+pub(crate) use images::transfer_ms;
 pub use images::{Holding, Image, ImageName, Upload};
 pub use migrations::{Ending, Measurement, Migration, Move, Reason};
 pub use nodes::{ControllerTerm, Node};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
+pub use restarts::Former;
+pub(crate) use restarts::Vacancy;
 
 use crate::capacity::Capacity;
 use crate::packing::Demand;
@@ -48,6 +54,9 @@ pub struct State {
     capacities: Capacities,
     index: LogIndex,
     clock_ms: u64,
+    /// It is told, and not saved.
+    clock_offset_ms: i64,
+    is_extended: bool,
     last_epoch: Epoch,
     term: Option<ControllerTerm>,
     nodes: LiteMap<NodeKey, Node>,
@@ -73,6 +82,8 @@ impl State {
             capacities,
             index: LogIndex(0),
             clock_ms: 0,
+            clock_offset_ms: 0,
+            is_extended: false,
             last_epoch: Epoch(0),
             term: None,
             nodes: LiteMap::new(),
@@ -102,6 +113,18 @@ impl State {
     /// The cluster's clock at that command.
     pub fn clock_ms(&self) -> u64 {
         self.clock_ms
+    }
+
+    /// The time since 1970 is so far ahead of the cluster's clock. Restarts are dated with it, so all nodes
+    /// must set the same offset before each command.
+    pub fn set_clock_offset_ms(&mut self, offset_ms: i64) {
+        self.clock_offset_ms = offset_ms;
+    }
+
+    fn unix_seconds(&self) -> u32 {
+        (self.clock_ms.saturating_add_signed(self.clock_offset_ms) / 1_000)
+            .try_into()
+            .unwrap_or(u32::MAX)
     }
 
     /// Whose controller is obeyed.

@@ -7,7 +7,7 @@ use base::LogIndex;
 use base::codec::record;
 
 use super::capacities::check_room;
-use super::{Effect, Ending, Holding, Outcome, Refusal, RefusalKind, State};
+use super::{Effect, Ending, Exit, Holding, Outcome, Refusal, RefusalKind, State};
 use crate::{Epoch, NodeKey, Profile, ReplicaId};
 
 /// A node that runs containers.
@@ -85,7 +85,7 @@ impl State {
         self.room.put_node(key, node, &self.settings);
         let (replicas, arrivals) = (node.replicas.clone(), node.arrivals.clone());
         arrivals.values().for_each(|id| _ = self.end_migration(id, Ending::NodeLost));
-        replicas.values().for_each(|id| _ = self.remove_replica(id));
+        replicas.values().for_each(|id| self.replace(id, Exit::NodeLost));
         for (digest, image) in self.images.iter_mut() {
             if image.holders.get(&key) == Some(&Holding::Requested) {
                 image.set_holding(digest, key, None, &mut self.room);
@@ -123,6 +123,10 @@ impl State {
         }
         self.term = None;
         self.history.clear();
+        for container in self.containers.values_mut() {
+            (container.previous, container.vacancies) = Default::default();
+        }
+        self.usage.vacancies = 0;
     }
 
     pub(super) fn lead(&mut self, node: NodeKey, boot: u64, previous: LogIndex) -> Outcome {

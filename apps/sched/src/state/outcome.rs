@@ -65,9 +65,11 @@ pub enum RefusalKind {
     Conflict,
     /// It would exceed a capacity.
     Full,
+    /// Its container does not exist.
+    Absent,
 }
 
-choice!(RefusalKind { 0 => Invalid, 1 => Conflict, 2 => Full });
+choice!(RefusalKind { 0 => Invalid, 1 => Conflict, 2 => Full, 3 => Absent });
 
 impl Refusal {
     pub(super) fn new(kind: RefusalKind, field: &str, problem: &str) -> Refusal {

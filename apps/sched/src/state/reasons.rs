@@ -12,18 +12,67 @@ use crate::capacity::Obstacle;
 pub enum Exit {
     /// By itself, with this code.
     Code { code: u32 },
-    /// With a trap, or it could not be started. Its owner has the details.
+    /// With a trap. Its owner has the details.
     Trap,
+    /// It has used more memory than it has asked for.
+    OutOfMemory,
+    /// Its owner could not start it, and has the details.
+    CannotStart,
+    /// It has failed `restart_after` checks in a row.
+    FailedChecks,
+    /// The lease of its node has run out, and was renewed later.
+    LeaseLapsed,
+    /// The session of its node has ended.
+    NodeLost,
+    /// A replica of a higher priority has needed its room.
+    Preempted,
+    /// Its node was drained, and it could not migrate.
+    Drained,
+    /// A user has restarted it.
+    Operator,
 }
 
-choice!(Exit { 0 => Code { code }, 1 => Trap });
+choice!(Exit {
+    0 => Code { code }, 1 => Trap, 2 => OutOfMemory, 3 => CannotStart, 4 => FailedChecks,
+    5 => LeaseLapsed, 6 => NodeLost, 7 => Preempted, 8 => Drained, 9 => Operator,
+});
+
+impl Exit {
+    /// Whether the program itself is the cause.
+    pub fn is_own(self) -> bool {
+        self.without_extensions().is_some()
+    }
+
+    /// What a state without [extensions](super::Command::extension) records for it.
+    pub(crate) fn without_extensions(self) -> Option<Exit> {
+        match self {
+            Exit::Code { .. } => Some(self),
+            Exit::Trap | Exit::OutOfMemory | Exit::CannotStart | Exit::FailedChecks => {
+                Some(Exit::Trap)
+            }
+            Exit::LeaseLapsed
+            | Exit::NodeLost
+            | Exit::Preempted
+            | Exit::Drained
+            | Exit::Operator => None,
+        }
+    }
+}
 
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Exit::Code { code } => write!(f, "exited with code {code}"),
-            Exit::Trap => f.write_str("trapped"),
-        }
+        f.write_str(match self {
+            Exit::Code { code } => return write!(f, "exited with code {code}"),
+            Exit::Trap => "trapped",
+            Exit::OutOfMemory => "ran out of memory",
+            Exit::CannotStart => "could not start",
+            Exit::FailedChecks => "failed its checks",
+            Exit::LeaseLapsed => "lost its lease",
+            Exit::NodeLost => "lost its node",
+            Exit::Preempted => "was preempted",
+            Exit::Drained => "was stopped for a drain",
+            Exit::Operator => "was restarted on request",
+        })
     }
 }
 
@@ -80,9 +129,13 @@ pub enum Cause {
     Ended { exit: Exit },
     /// It ran, but did not pass its health check for long enough.
     Unhealthy,
+    /// It ran, but did not wait for connections as the revisions before it did.
+    NotListening,
 }
 
-choice!(Cause { 0 => Unplaced { pending }, 1 => NotStarted, 2 => Ended { exit }, 3 => Unhealthy });
+choice!(Cause {
+    0 => Unplaced { pending }, 1 => NotStarted, 2 => Ended { exit }, 3 => Unhealthy, 4 => NotListening,
+});
 
 /// An update that was rolled back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,7 +158,7 @@ impl fmt::Display for Failure {
             Cause::Unplaced { pending } => pending.fmt(f),
             Cause::NotStarted => f.write_str("a replica was not started in time"),
             Cause::Ended { exit } => write!(f, "a replica {exit}"),
-            Cause::Unhealthy => f.write_str("a replica did not become healthy in time"),
+            Cause::Unhealthy => f.write_str("a replica did not become healthy in time"), Cause::NotListening => f.write_str("a replica did not accept connections in time; if it is no server, remove its ports"),
         }
     }
 }

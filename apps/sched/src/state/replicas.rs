@@ -4,7 +4,7 @@
 //! to [another node](super::Migration), or loses its session. So an owner with a lease may act on its copy of
 //! the state, however old that is.
 
-use super::{Container, Ending, Observation, Phase, Reason, Replica, Spot, State};
+use super::{Container, Ending, Exit, Former, Observation, Phase, Reason, Replica, Spot, State};
 use crate::capacity::Role;
 use crate::{Name, NodeKey, ReplicaId};
 
@@ -22,7 +22,7 @@ impl State {
         let role = if phase == Phase::Nominated { Role::Nominated } else { Role::Resident };
         self.admits(id, revision, spot, role).ok()?;
         let epoch = self.take_epoch()?;
-        let replica = Replica {
+        let mut replica = Replica {
             node: spot.node,
             gpus: spot.gpus,
             epoch,
@@ -31,10 +31,16 @@ impl State {
             phase,
             restarts: 0,
             last_exit: None,
+            last_exit_unix_seconds: 0,
+            crashes: 0,
+            restart_requests: 0,
             settled_ms: self.clock_ms,
             failures: 0,
             migration: None,
         };
+        if phase != Phase::Reserved {
+            self.inherit(id, &mut replica);
+        }
         self.change(id, replica);
         Some(())
     }
@@ -87,6 +93,11 @@ impl State {
     pub(super) fn evict(&mut self, id: &ReplicaId, reason: Reason) -> Option<()> {
         let replica = *self.replica(id).filter(|_| self.may_evict(id))?;
         self.drain(id)?;
+        self.vacate(
+            id,
+            replica,
+            if reason == Reason::Drain { Exit::Drained } else { Exit::Preempted },
+        );
         self.remember(id, replica.epoch, (replica.node, None), reason, Ending::Evicted);
         Some(())
     }
@@ -113,7 +124,12 @@ impl State {
             self.end_migration(&id, Ending::ProgramEnded);
         }
         let (restarts, last_exit) = (seen.restarts, seen.last_exit);
-        self.change(&id, Replica { phase, restarts, last_exit, ..*self.replica(&id)? });
+        let mut after = Replica { phase, restarts, last_exit, ..*self.replica(&id)? };
+        if self.is_extended {
+            self.note_exits(&before, &mut after);
+            self.note_start(&id.container, &before, seen);
+        }
+        self.change(&id, after);
         let container = self.containers.get_mut(&id.container)?;
         // Other changes leave plans valid, so that replicas that keep crashing cannot starve the planner.
         if before.phase.is_ready() != phase.is_ready() {
@@ -128,6 +144,37 @@ impl State {
         Some(())
     }
 
+    /// A report may cover any number of exits.
+    fn note_exits(&self, before: &Replica, after: &mut Replica) {
+        let exits = |it: &Replica| {
+            it.restarts
+                .saturating_add((it.phase == Phase::BackingOff || it.phase.is_final()).into())
+        };
+        let further = exits(after).saturating_sub(exits(before));
+        if further > 0 || after.last_exit != before.last_exit {
+            after.last_exit_unix_seconds = self.unix_seconds();
+        }
+        if after.phase.is_ready() {
+            after.crashes = 0;
+        } else if after.last_exit.is_some_and(Exit::is_own) {
+            after.crashes = after.crashes.saturating_add(further.try_into().unwrap_or(u8::MAX));
+        }
+    }
+
+    fn note_start(&mut self, name: &Name, before: &Replica, seen: &Observation) -> Option<()> {
+        let container = self.containers.get_mut(name)?;
+        if seen.has_listened && container.awaits_listener(container.revision(before.revision)?) {
+            container.listens_since = before.revision;
+        }
+        // Loading a large image may have taken all the time that the program has to become healthy.
+        let is_loaded = (before.phase, seen.phase) == (Phase::Starting, Some(Phase::Running))
+            && before.last_exit.is_none_or(|it| it == Exit::Operator);
+        let update =
+            container.update.as_mut().filter(|it| is_loaded && it.revision == before.revision)?;
+        update.progress_ms = self.clock_ms;
+        Some(())
+    }
+
     pub(super) fn remove_replica(&mut self, id: &ReplicaId) -> Option<()> {
         self.end_migration(id, Ending::NodeLost);
         let container = self.containers.get_mut(&id.container)?;
@@ -135,7 +182,17 @@ impl State {
         if replica.phase != Phase::Draining {
             container.changed = self.index;
         }
+        let has_output = replica.phase == Phase::Draining || replica.phase.is_final();
+        // The other replicas of a failed update must not hide the one that has made it fail.
+        let is_kept = container.failure.is_some()
+            && !(replica.phase.is_final() && replica.revision == container.stable);
+        if self.is_extended && has_output && !is_kept {
+            container.previous = Some(Former::of((id.number, &replica)));
+        }
         self.deallocate(id, &replica);
+        if replica.phase == Phase::Nominated {
+            self.return_vacancy(id, *replica);
+        }
         self.release_unused(&id.container);
         Some(())
     }

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 use base::codec::{Codec, DecodeError, Decoded, Reader, Writer, ensure};
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
+use super::extensions::EXTENDED_FORMAT;
 use super::groups::group_bytes;
 use super::images::is_valid_size;
-use super::{Capacities, Container, Phase, Replica, State};
+use super::{Capacities, Container, Exit, Phase, Replica, State, Vacancy};
 use crate::encoding;
 use crate::spec::Group;
 use crate::{Epoch, GpuSet, Name, NodeKey, ReplicaId};
@@ -54,7 +55,20 @@ impl Codec for State {
 impl State {
     /// The whole state, in at most [`Capacities::saved_bytes_max`] bytes.
     pub fn save(&self) -> Vec<u8> {
-        encoding::encode(self)
+        let mut bytes = encoding::encode(self);
+        if self.is_extended {
+            bytes[0] = EXTENDED_FORMAT;
+            self.write_extensions(&mut Writer::new(&mut bytes));
+        }
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<State> {
+        let [EXTENDED_FORMAT, rest @ ..] = bytes else { return encoding::decode(bytes) };
+        let mut reader = Reader::new(rest);
+        let mut state = State::read(&mut reader)?;
+        state.read_extensions(&mut reader)?;
+        reader.finish().map(|()| state)
     }
 
     /// Replaces the state with a saved one. Empty bytes are the initial state.
@@ -79,12 +93,13 @@ impl State {
         let mut state = State::new(self.capacities);
         if !bytes.is_empty() {
             ensure(bytes.len() <= self.capacities.saved_bytes_max())?;
-            state = State { capacities: self.capacities, ..encoding::decode(bytes)? };
+            state = State { capacities: self.capacities, ..State::decode(bytes)? };
             state.check_nodes_and_images()?;
             state.check_rules()?;
             state.rebuild()?;
         }
         state.set_store_bytes(self.room.store_bytes);
+        state.set_clock_offset_ms(self.clock_offset_ms);
         Ok(state)
     }
 
@@ -127,6 +142,9 @@ impl State {
         for (name, container) in core::mem::take(&mut self.containers) {
             self.check_container(&container)?;
             let replicas = container.replicas.clone();
+            self.usage.vacancies += container.vacancies.len();
+            let lost = container.vacancies.iter().filter(|it| it.exit == Exit::NodeLost);
+            lost.for_each(|it| epochs.push(it.replica.epoch));
             self.store_container(name.clone(), container);
             for (&number, replica) in &replicas {
                 let id = ReplicaId { container: name.clone(), number };
@@ -146,7 +164,9 @@ impl State {
             self.containers.len() <= max.containers && used.settings_bytes <= max.settings_bytes,
         )?;
         ensure(used.migrations <= SCHED_MIGRATIONS_MAX)?;
-        ensure(used.wanted <= max.replicas && self.origins.len() <= max.placed_max())
+        ensure(
+            used.wanted <= max.replicas && self.origins.len() + used.vacancies <= max.placed_max(),
+        )
     }
 
     fn check_replica(&self, id: &ReplicaId, replica: &Replica) -> Decoded<()> {
@@ -179,6 +199,11 @@ impl State {
         ensure(container.update.is_none_or(|update| update.revision > container.stable))?;
         ensure(container.replicas.values().all(|replica| is_kept(replica.revision)))?;
         ensure(container.policy.validate().is_ok() && container.changed <= self.index)?;
+        ensure(container.vacancies.len() <= container.unplaced().into())?;
+        for Vacancy { number, replica, .. } in &container.vacancies {
+            ensure(*number > 0 && replica.revision == container.target_number())?;
+            ensure(replica.origin <= replica.epoch && replica.migration.is_none())?;
+        }
         if container.is_deleted {
             ensure(container.policy.replicas_and_reserved() == 0 && container.update.is_none())?;
             ensure(!container.replicas.is_empty())?;

@@ -161,6 +161,16 @@ impl Reference {
             let taken = amounts(&entry.revision.template.resources);
             (0..4).for_each(|at| left[at] -= taken[at]);
         }
+        // Code that is on its way out counts once more for a nominee that needs it again.
+        let stays = |it: &Entry| {
+            self.on(node, When::Held)
+                .any(|other| !other.is_leaving() && other.revision.digest == it.revision.digest)
+        };
+        let large = self.on(node, when).filter(|it| it.revision.code_bytes > 0);
+        let code: BTreeMap<_, _> = large
+            .map(|it| ((it.revision.digest, it.is_leaving() && !stays(it)), it.revision.code_bytes))
+            .collect();
+        left[1] -= code.into_values().map(i128::from).sum::<i128>();
         left
     }
 
@@ -240,10 +250,12 @@ impl Reference {
             images.values().map(|it| u64::from(*it).div_ceil(SCHED_IMAGE_BLOCK_BYTES)).sum();
         let [cpu, memory, disk, bandwidth] = self.left(node, when);
         let needs = &revision.template.resources;
+        let has_code = self.on(node, When::Later).any(|it| it.revision.digest == revision.digest);
+        let code_bytes = if has_code { 0 } else { revision.code_bytes.into() };
         let lacks = |needed: u64, left: i128| i128::from(needed) > left.max(0);
         first([
             (Obstacle::Cpu, lacks(needs.cpu_millis, cpu)),
-            (Obstacle::Memory, lacks(needs.memory_bytes, memory)),
+            (Obstacle::Memory, lacks(needs.memory_bytes + code_bytes, memory)),
             (Obstacle::Gpu, self.gpu_sets(revision, node, when).is_empty()),
             (
                 Obstacle::Storage,

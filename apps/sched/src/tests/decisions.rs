@@ -252,7 +252,8 @@ fn a_dry_run_has_the_steps_that_then_follow_and_what_is_left() {
     let put = Command::PutContainer { name: name("high"), specification: wanting(1, 100, 1) };
     let run = explain::dry_run(&bench.state, &put);
     assert_eq!(words(&run.steps), "move low/1 to 2, evict low/2, nominate high/1 on 1");
-    let (container, unplaced, reason) = &run.pending[0];
+    let crate::status::ContainerStatus { name: container, unplaced, pending: reason, .. } =
+        &run.pending[0];
     assert_eq!(
         format!("{container} {unplaced} {}", reason.unwrap()),
         "low 1 no node has room: 3 lack CPU"

@@ -9,7 +9,7 @@ use base::{Instant, LogIndex};
 use super::{Bench, PLENTY, digest, place, specification};
 use crate::encoding::encode;
 use crate::message::Message;
-use crate::state::{Capacities, Step};
+use crate::state::{Capacities, Exit, Step};
 use crate::{Config, Epoch, NodeKey, Output, Scheduler};
 
 const END_MS: u64 = SCHED_LEASE_MS - SCHED_LEASE_MARGIN_MS;
@@ -56,11 +56,55 @@ fn a_lease_counts_from_when_its_renewal_was_sent() {
     let owner = &mut scheduler(&bench, 2, 1);
     outputs(owner, 0);
     assert!(grant(owner, bench.session(2), 0, 3_000));
+    owner.handle_leader(None);
+    outputs(owner, 3_000);
     let may_run = [END_MS - 1, END_MS].map(|at| owner.may_run(Epoch(1), Instant::from_millis(at)));
     assert_eq!(may_run, [true, false], "even before the timeout is handled");
     let stops = |outputs: Vec<Output>| outputs.iter().any(|it| matches!(it, Output::Stop { .. }));
-    assert_eq!([END_MS - 1, END_MS].map(|at| stops(outputs(owner, at))), [false, true]);
-    assert!(grant(owner, bench.session(2), END_MS - 1, END_MS + 5), "the epoch is still its own");
+    assert_eq!([4_999, 5_000].map(|at| stops(outputs(owner, at))), [false, true]);
+    owner.handle_leader(Some(NodeKey(1)));
+    outputs(owner, 5_001);
+    assert!(grant(owner, bench.session(2), 5_001, 5_005), "the epoch is still its own");
+}
+
+#[test]
+fn a_node_that_is_only_slow_suspends_its_programs_for_a_while() {
+    for (late_ms, is_restarted) in [(9_999, false), (10_000, true)] {
+        let bench = pair();
+        let owner = &mut scheduler(&bench, 2, 1);
+        outputs(owner, 0);
+        assert!(grant(owner, bench.session(2), 0, 1));
+        outputs(owner, 60_000);
+        let at = 60_000 + late_ms;
+        let is_stop =
+            |it: &Output| matches!(it, Output::Stop { reason: Some(Exit::LeaseLapsed), .. });
+        assert_eq!(outputs(owner, at).iter().any(is_stop), is_restarted);
+        assert!(!owner.may_run(Epoch(1), Instant::from_millis(at)));
+        assert_eq!(grant(owner, bench.session(2), at, at), is_restarted);
+        assert!(owner.may_run(Epoch(1), Instant::from_millis(at)));
+    }
+}
+
+#[test]
+fn a_slow_read_ends_no_lease_and_still_grants() {
+    let bench = pair();
+    let (leader, session) = (&mut scheduler(&bench, 1, 1), bench.session(2));
+    outputs(leader, 0);
+    let read = renew(leader, session, 0)[0];
+    for sent in (200..2 * SCHED_LEASE_MS).step_by(200) {
+        leader.handle_message(
+            NodeKey(2),
+            &encode(&Message::Renew { session, sent }),
+            Instant::from_millis(sent),
+        );
+        outputs(leader, sent);
+    }
+    assert_eq!(leader.status(Instant::ORIGIN).counters.expiries, 0);
+    leader.handle_outcome(read, true, Instant::from_millis(2 * SCHED_LEASE_MS));
+    let message = encode(&Message::Grant { session, sent: 0 });
+    assert!(
+        outputs(leader, 2 * SCHED_LEASE_MS).contains(&Output::Send { to: NodeKey(2), message })
+    );
 }
 
 #[test]
@@ -112,7 +156,7 @@ fn a_jump_of_the_leaders_clock_ends_no_lease() {
         outputs(leader, 60_000 + at);
         leader.status(Instant::ORIGIN).counters.expiries
     });
-    assert_eq!(expiries, [0, 2]);
+    assert_eq!(expiries, [0, 1], "only its own renewals arrive");
 }
 
 #[test]

@@ -172,3 +172,21 @@ fn batches_are_limited_and_the_largest_fits_a_command() {
     let counts = [SCHED_BATCH_MAX, SCHED_BATCH_MAX + 1, 100 * SCHED_BATCH_MAX];
     assert_eq!(counts.map(|count| Command::decode(&plan(count)).is_ok()), [true, false, false]);
 }
+
+#[test]
+fn the_room_for_extensions_is_that_of_the_largest_records() {
+    let mut bench = Bench::usual();
+    bench.run_on("web", specification("one", 0), &[1, 1]);
+    bench.put("web", specification("one", 1)).unwrap();
+    bench.finish();
+    bench.join(1, PLENTY).unwrap();
+    let container = &bench.state.containers()["web"];
+    assert!(container.previous.is_some());
+    let mut bytes = Vec::new();
+    bench.state.write_extensions(&mut base::codec::Writer::new(&mut bytes));
+    let one = Capacities { images: 1, containers: 1, replicas: 1, spare_replicas: 0, ..MAX };
+    assert_eq!(
+        bytes.len() - encoded_bytes(&(1u16, container.vacancies[0].replica)),
+        one.extension_bytes_max()
+    );
+}

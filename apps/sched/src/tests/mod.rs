@@ -3,13 +3,16 @@
 mod allocations;
 mod brute_force;
 mod cluster;
+mod code;
 mod commands;
+mod compatibility;
 mod decisions;
 mod draining;
 mod leases;
 mod limits;
 mod planning;
 mod specifications;
+mod spreading;
 
 use base::LogIndex;
 use crypto::Digest;
@@ -104,7 +107,7 @@ impl Bench {
 
     fn observe(&mut self, node: u16, id: &ReplicaId, phase: Option<Phase>) {
         let epoch = self.state.replica(id).unwrap().epoch;
-        let observation = Observation { epoch, phase, restarts: 0, last_exit: None };
+        let observation = Observation::of(epoch, phase);
         self.report(node, vec![observation], vec![]).unwrap();
     }
 

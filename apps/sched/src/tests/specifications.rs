@@ -16,7 +16,8 @@ pub(super) const COMPLETE: &str = r#"{
     "image": "one", "arguments": ["-v", "two words\n", ""], "environment": {"B": "ü", "A": ""},
     "resources": {"cpu_millis": 250, "memory_bytes": 1048576, "bandwidth_bytes_per_second": 1000},
     "restart": "on_failure", "ports": [8080, 81], "replicas": 3,
-    "check": {"path": "/up?deep=1", "interval_ms": 500, "timeout_ms": 200},
+    "check": {"path": "/up?deep=1", "interval_ms": 500, "timeout_ms": 200, "restart_after": 4},
+    "without_majority": "keep_running",
     "update": {"deadline_ms": 9000, "min_healthy_ms": 10, "drain_ms": 0, "surge": 0, "unavailable": 2}
 }"#;
 
@@ -101,7 +102,7 @@ fn errors_name_the_field_and_the_problem() {
             r#""resources": {"gpu_millis": 500}"#,
             "resources.gpu_millis: needs resources.gpus to be 1",
         ),
-        (r#""placement": {"strategy": 1}"#, "placement.strategy: expected first_fit, best_fit or"),
+        (r#""placement": {"strategy": 1}"#, "placement.strategy: expected first_fit, best_fit, "),
         (r#""placement": {"labels": {"a": "b"}}"#, "placement.labels.a: expected a list"),
         (r#""placement": {"labels": {"a": []}}"#, "placement.labels.a: needs a value"),
         (r#""placement": {"labels": {"A": ["b"]}}"#, "placement.labels.A: a name has only"),
@@ -278,11 +279,26 @@ fn units_and_hyphens_are_taken_in_fields_but_not_in_data() {
     assert_eq!(specification.to_json()["environment"].to_string(), data);
     for (fields, start) in [
         (r#""resources":{"memory_bytes":"128m"}"#, "resources.memory_bytes: expected a size"),
-        (r#""resources":{"cpu_millis":"1s"}"#, "resources.cpu_millis: expected a whole number"),
+        (r#""resources":{"cpu_millis":"1s"}"#, "resources.cpu_millis: expected thousandths"),
         (r#""update":{"drain_ms":"50d"}"#, "update.drain_ms: expected a whole number from 0 to"),
         (r#""update":{"drain_ms":1,"drain-ms":null}"#, "update: drain_ms appears twice"),
     ] {
         let error = parse(fields).unwrap_err().to_string();
         assert!(error.starts_with(start), "{error}");
     }
+}
+
+#[test]
+fn counts_of_checks_and_replicas_are_limited() {
+    let counts = ["0", "1", "65535", "65536", "99999999999", "-1", "1.5", r#"1,"more":1"#];
+    let check = |count| format!(r#"{{"image":"one","check":{{"restart_after":{count}}}}}"#);
+    assert!(
+        counts
+            .into_iter()
+            .filter(|it| Specification::parse(check(*it).as_bytes()).is_ok())
+            .eq(["1", "65535"])
+    );
+    let scale =
+        |count| crate::spec::parse_scale(format!(r#"{{"replicas":{count}}}"#).as_bytes()).ok();
+    assert!(counts.into_iter().filter_map(scale).eq([0, 1, 65_535]));
 }

@@ -196,9 +196,14 @@ impl Node {
         let Some(kv) = self.state.serving_mut() else { return };
         let services = &mut self.services;
         let (mut is_known, store_bytes) = (true, kv.machine().memory_bytes() as u64);
+        let clock_offset_ms = kv.machine().sessions().clock_offset_ms();
         kv.handle_applied_named(index, command, now, |clock_ms, index, command| {
-            let result =
-                services.apply(machine, command, Position { index, clock_ms }, store_bytes);
+            let result = services.apply(
+                machine,
+                command,
+                Position { index, clock_ms, clock_offset_ms },
+                store_bytes,
+            );
             is_known = result.is_some();
             result.unwrap_or(Reply::Bulk(Bytes::new()).into())
         });

@@ -46,7 +46,7 @@ pub(super) fn of_block(request: &http::Request, segments: &str) -> RouteArgument
     Ok(words(request, segments, &[number.ok_or_else(|| invalid("blocks are numbered from 0"))?]))
 }
 
-/// The numbers are the replica, or 0 for the first, and the offset.
+/// The numbers are the replica, or 0 for the first, the offset, and 1 for the previous replica.
 pub(super) fn of_logs(request: &http::Request, segments: &str) -> RouteArguments {
     of_replica(request, segments, "from")
 }
@@ -57,14 +57,22 @@ pub(super) fn of_snapshot(request: &http::Request, segments: &str) -> RouteArgum
 }
 
 fn of_replica(request: &http::Request, segments: &str, other: &str) -> RouteArguments {
-    let mut numbers = [0; 2];
+    let (mut numbers, is_log) = ([0; 3], other == "from");
     for (key, value) in request.parameters() {
+        if is_log
+            && key == "previous"
+            && let Some(Ok(flag)) = value.as_deref().map(str::parse::<bool>)
+        {
+            numbers[2] = flag.into();
+            continue;
+        }
         match value.and_then(|value| value.parse().ok()) {
             Some(number @ 1..) if key == "replica" => numbers[0] = number,
             Some(number) if key == other => numbers[1] = number,
             _ => {
+                let previous = if is_log { "previous=true, " } else { "" };
                 return Err(invalid(format_args!(
-                    "the parameters are replica=NUMBER and {other}=NUMBER"
+                    "the parameters are {previous}replica=NUMBER and {other}=NUMBER"
                 )));
             }
         }
@@ -90,6 +98,11 @@ pub(super) fn of_drain(request: &http::Request, segments: &str) -> RouteArgument
 /// The further numbers are the replica and the node, or 0 for any.
 pub(super) fn of_migration(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN, "replica=NUMBER", "node=NUMBER"])
+}
+
+/// The second number is the replica, or 0 for all.
+pub(super) fn of_restart(request: &http::Request, segments: &str) -> RouteArguments {
+    with_parameters(request, segments, &[DRY_RUN, "replica=NUMBER"])
 }
 
 /// Makes a number of each parameter, which is 0 if it is left out. A mistake must not make a dry run real.
@@ -125,18 +138,22 @@ pub(super) fn of_shell(request: Request) -> Option<Request> {
     let second = second.map(|word| str::from_utf8(word)).transpose().ok()?;
     let number =
         |word: Option<&str>| word.map_or(Some(0), |it| it.parse().ok().filter(|it| *it > 0));
+    let (name, replica) =
+        first.split_once('/').map_or((first, None), |(name, it)| (name, Some(it)));
+    let mut body = Bytes::new();
     let (command, name, numbers) = match (request.command, second) {
-        ("shell.migrate", node) => {
-            let (name, replica) =
-                first.split_once('/').map_or((first, None), |(name, it)| (name, Some(it)));
-            ("migrate", name, [0, number(replica)?, number(node)?])
+        ("shell.migrate", node) => ("migrate", name, [0, number(replica)?, number(node)?]),
+        ("shell.restart", _) => ("restart", name, [0, number(replica)?, 0]),
+        ("shell.scale", count) => {
+            body = alloc::format!(r#"{{"replicas":{}}}"#, count?.parse::<u16>().ok()?).into();
+            ("scale", first, [0; 3])
         }
         (_, None) => ("drain.put", first, [0; 3]),
         (_, Some("status")) => ("drain.get", first, [0; 3]),
         (_, Some("undo")) => ("drain.delete", first, [0; 3]),
         _ => return None,
     };
-    Some(Request { command, arguments: join(name, &Bytes::new(), &numbers) })
+    Some(Request { command, arguments: join(name, &body, &numbers) })
 }
 
 /// The number of a node that stands in place of a name.
@@ -197,10 +214,18 @@ mod tests {
             Some(("migrate", b"web".into(), [0, 2, 3]))
         );
         assert_eq!(translate("shell.migrate", "web"), Some(("migrate", b"web".into(), [0; 3])));
+        assert_eq!(
+            translate("shell.restart", "web/2"),
+            Some(("restart", b"web".into(), [0, 2, 0]))
+        );
+        assert_eq!(translate("shell.scale", "web 0"), Some(("scale", b"web".into(), [0; 3])));
         assert_eq!(translate("shell.drain", "2 undo"), Some(("drain.delete", b"2".into(), [0; 3])));
-        for (command, words) in
-            [("shell.migrate", "web/0"), ("shell.migrate", "web x"), ("shell.drain", "2 now")]
-        {
+        for (command, words) in [
+            ("shell.migrate", "web/0"),
+            ("shell.migrate", "web x"),
+            ("shell.drain", "2 now"),
+            ("shell.scale", "web 65536"),
+        ] {
             assert_eq!(translate(command, words), None);
         }
     }

@@ -23,6 +23,9 @@ const DRAIN: &str = "/v1/schedule/nodes/NODE/drain";
 /// Identifies its entries in the log, and its state in snapshots.
 pub const SCHEDULE: u16 = 4;
 
+/// The version of the cluster from which commands may have [extensions](sched::state::Command::extension).
+pub const VERSION: u32 = 7;
+
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
     machine: Some(MachineDefinition {
@@ -65,6 +68,18 @@ pub const DEFINITION: Definition = Definition {
             "move a running replica to another node",
         ),
         ShellCommand::new(
+            "schedule restart",
+            "NAME[/N]",
+            "shell.restart",
+            "restart replicas, or run a job again",
+        ),
+        ShellCommand::new(
+            "schedule scale",
+            "NAME COUNT",
+            "shell.scale",
+            "set the number of replicas",
+        ),
+        ShellCommand::new(
             "schedule drain",
             "NODE [status|undo]",
             "shell.drain",
@@ -98,6 +113,8 @@ pub const DEFINITION: Definition = Definition {
         Route::new("GET", "/v1/containers/NAME/logs", "logs", arguments::of_logs),
         Route::new("POST", "/v1/containers/NAME/snapshot", "snapshot", arguments::of_snapshot),
         Route::new("POST", "/v1/containers/NAME/migrate", "migrate", arguments::of_migration),
+        Route::new("POST", "/v1/containers/NAME/restart", "restart", arguments::of_restart),
+        change("POST", "/v1/containers/NAME/scale", "scale"),
     ],
     network: Some(addresses::REPLICA_NETWORK),
     account: Account::Store("containers"),

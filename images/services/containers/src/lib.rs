@@ -42,7 +42,7 @@ use bytes::Bytes;
 use crypto::Digest;
 use kv::command::Write;
 use log::Level;
-use sched::state::{Capacities, encode_outcome};
+use sched::state::{Capacities, Command, encode_outcome};
 use sched::{Profile, ResourceRequirement, Scheduler};
 use service::{
     Effect, Event, Offer, Outcome, Position, Request, RequestId, Response, Service, ServiceError,
@@ -51,7 +51,7 @@ use service::{
 use telemetry::Page;
 
 pub use addresses::REPLICA_NETWORK;
-pub use definition::{DEFINITION, SCHEDULE};
+pub use definition::{DEFINITION, SCHEDULE, VERSION};
 use fencing::Fences;
 use instances::{AffectedReplicas, Instances};
 use logs::{Excerpt, Logs};
@@ -438,6 +438,7 @@ impl StateMachine for Containers {
         self.is_state_changed = true;
         let leads = self.leader == Some(self.id);
         let affected = leads.then(|| AffectedReplicas::of(self.scheduler.state(), command));
+        self.scheduler.handle_clock_offset(at.clock_offset_ms);
         let outcome = self.scheduler.apply(command, at.index, at.clock_ms);
         if let Some(affected) = affected {
             affected.remove_lost(self.scheduler.state(), &mut self.outbox);
@@ -450,6 +451,10 @@ impl StateMachine for Containers {
         #[cfg(feature = "slicing")]
         let is_owner = |node, epoch| is_owner(node, epoch) || self.slicer.ignores_epochs();
         fencing::permitted_write(is_owner, command).ok()
+    }
+
+    fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
+        if version < VERSION { Command::decode(command).ok()?.extension() } else { None }
     }
 
     fn handle_store_bytes(&mut self, bytes: u64) {

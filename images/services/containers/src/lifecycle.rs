@@ -104,7 +104,10 @@ impl Containers {
             (assignment.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
         let seed = hasher.finish().0;
         match self.runs.start(assignment.clone(), program, seed, unix_nanos, now) {
-            Ok(()) => self.scheduler.handle_event(epoch, Event::Started, now),
+            Ok(()) => {
+                self.scheduler.handle_event(epoch, Event::Started, now);
+                self.scheduler.handle_event(epoch, Event::Listening, now);
+            }
             Err(reason) => self.fail_to_start(&assignment, &reason, now),
         }
     }

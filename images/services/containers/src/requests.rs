@@ -28,6 +28,10 @@ const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such
 const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
 const NO_REPLICA: ServiceError =
     ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
+const NO_PREVIOUS: ServiceError = ServiceError::new(
+    ErrorCode::Absent,
+    "no such previous replica: only the last is kept, and restarts on one node share a log",
+);
 const TOO_SMALL: ServiceError = ServiceError::new(
     ErrorCode::Full,
     "this node has too little memory for containers: give it at least 40 MiB ('coterie up --memory')",
@@ -55,6 +59,8 @@ pub(super) enum Pending {
     Image { name: Name, digest: Digest, is_applied: bool },
     /// The same for a migration, and then its end.
     Migration(migrate::Wait),
+    /// The result of a command with an extension, and what to propose if the cluster does not have that.
+    Attempt { fallback: Vec<u8>, then: Box<Pending> },
     /// The log from this node.
     Log(NodeId),
     /// This read of a block of an image.
@@ -106,15 +112,15 @@ impl Containers {
     }
 
     /// An image is on this node's disk.
-    pub(super) fn name_image(&mut self, Stored { id, name, size_bytes }: Stored, digest: Digest) {
-        let command = Command::PutImage {
-            name: name.clone(),
-            digest,
-            size_bytes,
-            members: self.peers.len() as u16 + 1,
+    pub(super) fn name_image(&mut self, stored: Stored, digest: Digest) {
+        let Stored { id, name, size_bytes, code_bytes } = stored;
+        let pending = Pending::Image { name: name.clone(), digest, is_applied: false };
+        let members = self.peers.len() as u16 + 1;
+        let command = match code_bytes {
+            0 => Command::PutImage { name, digest, size_bytes, members },
+            _ => Command::PutLargeImage { name, digest, size_bytes, members, code_bytes },
         };
-        self.pending.insert(id, Pending::Image { name, digest, is_applied: false });
-        self.outbox.propose(Awaited::Request(id), command.encode());
+        self.propose(id, &command, pending, code_bytes as usize <= self.memory.program_bytes);
     }
 
     pub(super) fn continue_request(
@@ -125,6 +131,14 @@ impl Containers {
     ) -> Result<(), ServiceError> {
         let response = match (self.pending.remove(&id), outcome) {
             (None, _) => return Ok(()),
+            (Some(Pending::Attempt { fallback, then }), outcome) => {
+                self.pending.insert(id, *then);
+                if !matches!(&outcome, Outcome::Failed(error) if error.code() == ErrorCode::Busy) {
+                    return self.continue_request(id, outcome, now);
+                }
+                self.outbox.propose(Awaited::Request(id), fallback);
+                return Ok(());
+            }
             (_, Outcome::Failed(error)) => return Err(error),
             (Some(Pending::Query(request)), _) => return self.handle_read(id, &request, now),
             (Some(Pending::Migration(wait)), Outcome::Applied(result)) => {
@@ -238,13 +252,22 @@ impl Containers {
     }
 
     fn read_log(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
-        let ([number, offset], name) = (arguments::numbers(request), arguments::name(request)?);
+        let ([number, offset, is_previous], name) =
+            (arguments::numbers(request), arguments::name(request)?);
         let container = self.scheduler.state().containers().get(&name).ok_or(NO_CONTAINER)?;
-        let found =
-            container.replicas.iter().find(|(own, _)| number == 0 || u64::from(**own) == number);
-        let (_, replica) = found.ok_or(NO_REPLICA)?;
-        let question = Excerpt { request: id, epoch: replica.origin, offset, bytes: None };
-        match NodeId::new(replica.node.0).filter(|owner| *owner != self.id) {
+        let is_meant = |own: u16| number == 0 || u64::from(own) == number;
+        let (node, epoch) = if is_previous == 1 {
+            let found = container.failed_replica().or(container.previous);
+            found
+                .filter(|it| is_meant(it.number))
+                .map(|it| (it.node, it.origin))
+                .ok_or(NO_PREVIOUS)?
+        } else {
+            let found = container.replicas.iter().find(|(own, _)| is_meant(**own));
+            found.map(|(_, it)| (it.node, it.origin)).ok_or(NO_REPLICA)?
+        };
+        let question = Excerpt { request: id, epoch, offset, bytes: None };
+        match NodeId::new(node.0).filter(|owner| *owner != self.id) {
             Some(owner) => {
                 self.pending.insert(id, Pending::Log(owner));
                 self.outbox.send(owner, Topic::Logs, &question.encode());
@@ -280,6 +303,7 @@ fn refused(refusal: Refusal) -> ServiceError {
         RefusalKind::Invalid => ErrorCode::Invalid,
         RefusalKind::Conflict => ErrorCode::Conflict,
         RefusalKind::Full => ErrorCode::Full,
+        RefusalKind::Absent => ErrorCode::Absent,
     };
     ServiceError::of(code, refusal)
 }

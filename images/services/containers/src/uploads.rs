@@ -29,6 +29,7 @@ pub(super) struct Stored {
     pub(super) id: RequestId,
     pub(super) name: Name,
     pub(super) size_bytes: u32,
+    pub(super) code_bytes: u32,
 }
 
 struct Part {
@@ -233,7 +234,7 @@ impl Upload {
                 .commit(self.write, digest)
                 .map_err(|it| not_stored(it, self.size_bytes, store))?;
             let (id, name, size_bytes) = (part.id, part.name.clone(), self.size_bytes as u32);
-            self.stage = Stage::Committing(Stored { id, name, size_bytes });
+            self.stage = Stage::Committing(Stored { id, name, size_bytes, code_bytes: 0 });
         }
         Ok(())
     }

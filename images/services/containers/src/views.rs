@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use base::Instant;
 use sched::ReplicaId;
 use sched::resources::{BANDWIDTH, CPU, MEMORY, STORAGE};
-use sched::state::{Holding, State};
+use sched::state::{Former, Holding, State};
 use sched::status::ContainerStatus;
 use shell::{Listing, Record, Value};
 use telemetry::Page;
@@ -81,7 +81,7 @@ fn write_restarts(service: &Containers, page: &mut Page) {
     let (name, state) = ("coterie_container_restarts_total", service.scheduler.state());
     let own = state.nodes().get(&service.id.into()).filter(|node| !node.replicas.is_empty());
     let Some(own) = own else { return };
-    page.metric(name, "counter", "Times that this node has started a replica's program again.");
+    page.metric(name, "counter", "Times that a replica's program was started again.");
     for id in own.replicas.values().take(SAMPLES_MAX) {
         let replica =
             state.containers().get(&id.container).and_then(|it| it.replicas.get(&id.number));
@@ -124,8 +124,17 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
 }
 
 pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
-    let mut containers =
-        Listing::new(&["name", "image", "revision", "condition", "ready", "wanted", "problem"]);
+    let mut containers = Listing::new(&[
+        "name",
+        "image",
+        "revision",
+        "condition",
+        "ready",
+        "wanted",
+        "problem",
+        "advice",
+        "failed_replica",
+    ]);
     let mut replicas = Listing::new(&[
         "replica",
         "node",
@@ -133,6 +142,7 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
         "phase",
         "restarts",
         "last_exit",
+        "last_exit_at",
         "gpus",
         "moving_to",
     ]);
@@ -144,7 +154,11 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
             it.condition.as_str().into(),
             it.ready.into(),
             it.wanted.into(),
-            it.pending.map(Value::text).or(it.failure.map(Value::text)).into(),
+            failing(&it).or(it.pending.map(Value::text)).or(it.failure.map(Value::text)).into(),
+            it.shortage.map(Value::text).into(),
+            it.failed_replica
+                .map(|failed| Value::text(format_args!("{}/{}", it.name, failed.number)))
+                .into(),
         ]);
         for (id, replica) in it.replicas {
             replicas.push([
@@ -154,12 +168,31 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
                 replica.phase.as_str().into(),
                 replica.restarts.into(),
                 replica.last_exit.map(Value::text).into(),
+                date(replica.last_exit_unix_seconds.into()).into(),
                 (replica.gpus.0 != 0).then(|| Value::text(replica.gpus)).into(),
                 replica.migration.map(|it| it.to.node.0).into(),
             ]);
         }
     }
     Record::default().with("containers", containers).with("replicas", replicas)
+}
+
+/// What is wrong with an update that has not been rolled back so far.
+fn failing(container: &ContainerStatus) -> Option<Value> {
+    let Former { origin, revision, node, .. } =
+        container.failed_replica.filter(|_| container.failure.is_none())?;
+    let (id, replica) = container.replicas.iter().find(|(_, it)| it.origin == origin)?;
+    let exit = replica.last_exit?;
+    Some(Value::text(format_args!("revision {revision} is failing: {id} on node {node} {exit}")))
+}
+
+/// As in RFC 3339; `None` for 0.
+fn date(unix_seconds: u64) -> Option<Value> {
+    let (year, month, day) = base::civil_date(unix_seconds / 86_400);
+    let (hour, minute, second) =
+        (unix_seconds / 3_600 % 24, unix_seconds / 60 % 60, unix_seconds % 60);
+    let text = format_args!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
+    (unix_seconds > 0).then(|| Value::text(text))
 }
 
 pub(super) fn nodes(state: &State) -> Record {
@@ -192,7 +225,7 @@ fn list(words: &mut dyn Iterator<Item = String>) -> Value {
 }
 
 pub(super) fn images(state: &State) -> Record {
-    let mut images = Listing::new(&["name", "digest", "size_bytes", "nodes"]);
+    let mut images = Listing::new(&["name", "digest", "size_bytes", "nodes", "code_bytes"]);
     for (digest, image) in state.images() {
         let holders = image.holders.iter().filter(|(_, holding)| **holding == Holding::Held);
         let nodes = holders.map(|(node, _)| node.to_string()).collect::<Vec<String>>().join(",");
@@ -205,6 +238,7 @@ pub(super) fn images(state: &State) -> Record {
                 Value::text(format_args!("sha256:{digest}")),
                 image.size_bytes.into(),
                 Value::text(&nodes),
+                image.code_bytes.into(),
             ]);
         }
     }

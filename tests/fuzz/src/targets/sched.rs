@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Instant, LogIndex};
 use crypto::Digest;
-use sched::spec::{Group, Settings, SpecError, Specification};
+use sched::spec::{Group, Settings, SpecError, Specification, parse_scale};
 use sched::state::{
-    Capacities, Command, Ending, Measurement, Observation, Outcome, Phase, State, decode_outcome,
-    encode_outcome,
+    Capacities, Command, Ending, Exit, Measurement, Observation, Outcome, Phase, State,
+    decode_outcome, encode_outcome,
 };
 use sched::{
     Config, Epoch, Event, NodeKey, Output, Profile, ResourceRequirement, Scheduler, explain, status,
@@ -34,7 +34,9 @@ const GROUP_JSON: u8 = 7;
 const SETTINGS_JSON: u8 = 8;
 /// The bytes choose a well-formed command that concerns placement.
 const PLACEMENT: u8 = 9;
-const ACTIONS: u8 = 10;
+/// The same for restarts, scaling, large code, and sessions that expire.
+const OPERATION: u8 = 10;
+const ACTIONS: u8 = 11;
 
 const ENDINGS: [Ending; 6] = [
     Ending::Moved,
@@ -47,6 +49,7 @@ const ENDINGS: [Ending; 6] = [
 
 const ID: NodeKey = NodeKey(1);
 const PEER: NodeKey = NodeKey(2);
+const LARGE: Digest = Digest([8; 32]);
 
 /// Small, so that inputs reach them.
 const CAPACITIES: Capacities = Capacities {
@@ -83,6 +86,11 @@ pub(super) fn run(bytes: &[u8]) {
 
 fn explain_all(state: &State) {
     assert_eq!(status::containers(state).count(), state.containers().len());
+    assert!(
+        status::containers(state)
+            .filter_map(|it| it.shortage)
+            .all(|it| it.to_string().contains("needs"))
+    );
     assert_eq!(explain::groups(state).count(), state.room().groups().len());
     assert!(state.nodes().keys().all(|node| explain::drain(state, *node).is_some()));
     for (name, container) in state.containers() {
@@ -128,7 +136,7 @@ fn placement_command(state: &State, input: &mut Input<'_>) -> Option<Command> {
         4 => Command::Measure { epoch, measurement: Measurement::default() },
         5 => {
             let phase = (detail & 1 == 0).then_some(Phase::Healthy);
-            let replicas = vec![Observation { epoch, phase, restarts: 0, last_exit: None }];
+            let replicas = vec![Observation::of(epoch, phase)];
             Command::Report {
                 node: PEER,
                 session,
@@ -147,6 +155,29 @@ fn placement_command(state: &State, input: &mut Input<'_>) -> Option<Command> {
     })
 }
 
+fn operation(state: &State, input: &mut Input<'_>) -> Option<Command> {
+    let (action, choice, name) = (input.below(5), input.u8(), "web".parse().unwrap());
+    let node = [ID, PEER][usize::from(choice & 1)];
+    let session = state.nodes().get(&node).map(|node| node.session).unwrap_or_default();
+    Some(match action {
+        0 => Command::Restart { name, number: (choice > 0).then_some(choice.into()) },
+        1 => Command::Scale { name, replicas: parse_scale(input.rest()).ok()? },
+        2 => Command::Expire { term: state.term()?.since, sessions: vec![(node, session)] },
+        3 => Command::Rejoin {
+            node,
+            previous: session,
+            kept: input.rest().iter().map(|it| Epoch((*it).into())).collect(),
+        },
+        _ => Command::PutLargeImage {
+            name,
+            digest: LARGE,
+            size_bytes: 8,
+            members: 1,
+            code_bytes: u32::from(choice) << 20,
+        },
+    })
+}
+
 impl Node {
     /// It holds the image `app`, and runs the container `web`.
     fn new() -> Node {
@@ -157,6 +188,7 @@ impl Node {
         let (name, digest) = ("app".parse().unwrap(), Digest([7; 32]));
         node.scheduler.handle_leader(Some(ID));
         node.scheduler.handle_image(digest, true, node.now);
+        node.scheduler.handle_image(LARGE, true, node.now);
         node.apply(Command::PutImage { name, digest, size_bytes: 8, members: 1 }.encode()).unwrap();
         node.settle();
         node.put(br#"{"image": "app"}"#);
@@ -181,7 +213,8 @@ impl Node {
                 use Event::{Drained, Exited, Healthy, Received, Started, Trapped, Unhealthy};
                 let plain =
                     [Started, Healthy, Unhealthy, Drained, Exited(0), Exited(1), Trapped, Received];
-                let events = [&plain[..], &ENDINGS.map(Event::MigrationFailed)].concat();
+                let others = [Event::Listening, Event::Failed(Exit::FailedChecks)];
+                let events = [&plain[..], &ENDINGS.map(Event::MigrationFailed), &others].concat();
                 let (epoch, event) =
                     (input.below(16).into(), events[usize::from(input.u8()) % events.len()]);
                 self.scheduler.handle_event(Epoch(epoch), event, self.now);
@@ -200,7 +233,8 @@ impl Node {
                 let settings = parse(bytes, Settings::parse, Settings::to_json);
                 self.request(settings.map(|settings| Command::Configure { settings }));
             }
-            PLACEMENT.. => self.request(placement_command(self.scheduler.state(), &mut input)),
+            PLACEMENT => self.request(placement_command(self.scheduler.state(), &mut input)),
+            OPERATION.. => self.request(operation(self.scheduler.state(), &mut input)),
         }
     }
 

@@ -118,7 +118,9 @@ fn count(ended: &Move, counts: &mut Counts) {
         (Ending::Moved, Reason::Request) => Kind::MovedOnRequest,
         (Ending::Moved, Reason::Drain) => Kind::MovedByDrain,
         (Ending::Moved, Reason::Preemption) => Kind::MovedByPreemption,
-        (Ending::Moved, Reason::Defragmentation | Reason::Group) => Kind::MovedToImprove,
+        (Ending::Moved, Reason::Defragmentation | Reason::Group | Reason::Spread) => {
+            Kind::MovedToImprove
+        }
         (Ending::Evicted, _) => Kind::Evictions,
         (Ending::NodeLost, _) => Kind::MovesLosingNode,
         (Ending::ProgramEnded, _) => Kind::MovesLosingProgram,

@@ -99,7 +99,7 @@ pub const SCHED_LEASE_MARGIN_MS: u64 = 500;
 /// The time from one renewal to the next.
 pub const SCHED_RENEW_AFTER_MS: u64 = 1_000;
 
-/// Maximum number of renewals per node that wait for the leader's read. Beyond it, the oldest are dropped.
+/// Maximum number of renewals per node that wait for the leader's read. Then the newest is replaced.
 pub const SCHED_RENEWALS_PER_NODE_MAX: usize = 16;
 
 // The lease on the slowest clock ends before the one on the fastest clock does.

@@ -29,7 +29,9 @@ fn respond(visits: &mut Visits, ticket: Ticket, outcome: Outcome) -> Response {
 
 fn add(visits: &mut Visits) -> Response {
     let Effect::Propose(ticket, command) = ask(visits, "visits.add") else { panic!() };
-    let result = visits.total.apply(&command, Position { index: LogIndex(1), clock_ms: 0 });
+    let result = visits
+        .total
+        .apply(&command, Position { index: LogIndex(1), clock_ms: 0, clock_offset_ms: 0 });
     respond(visits, ticket, Outcome::Applied(result))
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ask, call, get, run, server, succeed};
+use super::{ask, call, get, program, run, server, succeed};
 use crate::tests::world::World;
 
 const DRAIN: &str = "/v1/schedule/nodes/1/drain";
@@ -126,7 +126,12 @@ fn a_dry_run_foretells_a_preemption_and_changes_nothing() {
 
     let low = send(world, "PUT", "/v1/containers/new?dry_run=true", cpu(500, 1));
     let problem = "1 would wait: no node has room: 1 lacks CPU";
-    assert_eq!(low["problems"], json!([{ "container": "new", "problem": problem }]));
+    let advice = "a replica needs 500m of CPU, and node 1 has 300m free: ask for less ('run --cpu'), \
+                  or raise cpu_percent in /v1/schedule/settings";
+    assert_eq!(
+        low["problems"],
+        json!([{ "container": "new", "problem": problem, "advice": advice }])
+    );
     let high = send(world, "PUT", "/v1/containers/new?dry_run=true", cpu(500, 2));
     let steps = columns(&high["steps"], &["replica", "action"]);
     assert_eq!(steps, json!([["web/1", "evict"], ["new/1", "start"]]));
@@ -212,4 +217,53 @@ fn is_sent_away(world: &mut World) -> bool {
     assert!(response.ends_with("v1"), "{response}");
     world.machine.abort(client);
     response.contains("connection: close")
+}
+
+#[test]
+fn a_container_is_scaled_and_restarted() {
+    let world = &mut World::with_containers();
+    run(world, "web", &server(200, "v1"), json!({}));
+    for query in ["?dry_run=true", ""] {
+        let path = format!("/v1/containers/web/scale{query}");
+        assert_eq!(send(world, "POST", &path, json!({ "replicas": 2 }))["result"], "updated");
+    }
+    refuses(world, "POST /v1/containers/web/scale", "{}", 400, "replicas");
+    refuses(world, "POST /v1/containers/other/restart", "", 404, "no such container");
+    refuses(world, "POST /v1/containers/web/restart?replica=3", "", 409, "web/3");
+    refuses(world, "POST /v1/containers/web/restart?replica=65536", "", 400, "65535");
+    send(world, "POST", "/v1/containers/web/restart?replica=2", Value::Null);
+    world.pass_ms(3_000);
+    let replicas = get(world, "/v1/containers")["replicas"].clone();
+    assert_eq!(
+        columns(&replicas, &["phase", "restarts", "last_exit"]),
+        json!([["healthy", 0, null], ["healthy", 1, "was restarted on request"]])
+    );
+    assert!(replicas[0]["last_exit_at"].is_null() && replicas[1]["last_exit_at"].is_string());
+    assert_eq!(send(world, "POST", "/v1/containers/web/restart", Value::Null)["revision"], 2);
+    for _ in 0..10 {
+        assert_eq!(ask(world, "web", 2), ["v1"; 2]);
+        world.pass_ms(500);
+    }
+    assert_eq!(
+        columns(&get(world, "/v1/containers")["replicas"], &["revision"]),
+        json!([[2], [2]])
+    );
+    let document = get(world, "/v1/containers/web");
+    assert_eq!(document["placement"]["strategy"], "spread");
+    assert_eq!(send(world, "PUT", "/v1/containers/web", document)["result"], "unchanged");
+}
+
+#[test]
+fn an_update_that_crashes_is_rolled_back_soon_and_names_its_replica() {
+    let world = &mut World::with_containers();
+    run(world, "web", &server(200, "v1"), json!({}));
+    refuses(world, "GET /v1/containers/web/logs?previous=true", "", 404, "no such previous");
+    run(world, "web", &program(r#"(func (export "_start") unreachable)"#), json!({}));
+    world.pass_ms(2_000);
+    assert_eq!(
+        columns(&get(world, "/v1/containers")["containers"], &["problem", "failed_replica"]),
+        json!([["revision 2 was rolled back: a replica trapped", "web/2"]])
+    );
+    succeed(world, "GET", "/v1/containers/web/logs?previous=true&replica=2", b"");
+    refuses(world, "GET /v1/containers/web/logs?previous=1", "", 400, "previous=true");
 }

@@ -172,6 +172,7 @@ impl Containers {
         self.logs.put(origin, state.log);
         self.tunnels.program_ends.unpack(&run, state.program_ends, now);
         self.runs.add(run);
+        self.scheduler.handle_event(epoch, Event::Listening, now);
         self.announce(origin, epoch, now);
     }
 

@@ -1,6 +1,6 @@
 //! The commands that requests stand for.
 
-use sched::spec::{Group, Settings, Specification};
+use sched::spec::{Group, Settings, Specification, parse_scale};
 use sched::state::{Command, Effect};
 use service::{Request, RequestId, ServiceError, invalid};
 use shell::Record;
@@ -23,6 +23,13 @@ pub(super) fn command(request: &Request) -> Result<Option<Command>, ServiceError
             name: name()?,
             specification: Specification::parse(&body).map_err(invalid)?,
         },
+        "scale" => Command::Scale { name: name()?, replicas: parse_scale(&body).map_err(invalid)? },
+        "restart" => {
+            let [_, number] = arguments::numbers(request);
+            let number =
+                u16::try_from(number).map_err(|_| invalid("replicas have numbers up to 65535"))?;
+            Command::Restart { name: name()?, number: (number > 0).then_some(number) }
+        }
         "group.delete" => Command::DeleteGroup { name: name()? },
         "group.put" => {
             Command::PutGroup { name: name()?, group: Group::parse(&body).map_err(invalid)? }
@@ -44,7 +51,24 @@ impl Containers {
         {
             instances::delete_services(name, &container.target().template.ports, &mut self.outbox);
         }
-        self.pending.insert(id, Pending::Change);
+        self.propose(id, &command, Pending::Change, true);
+    }
+
+    /// Only a refusal tells that some members are too old for a command.
+    pub(super) fn propose(
+        &mut self,
+        id: RequestId,
+        command: &Command,
+        mut pending: Pending,
+        may_fall_back: bool,
+    ) {
+        if may_fall_back
+            && !self.scheduler.state().is_extended()
+            && let Some(fallback) = command.fallback()
+        {
+            pending = Pending::Attempt { fallback: fallback.encode(), then: pending.into() };
+        }
+        self.pending.insert(id, pending);
         self.outbox.propose(Awaited::Request(id), command.encode());
     }
 }

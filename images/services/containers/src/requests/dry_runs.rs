@@ -78,7 +78,12 @@ fn begin(state: &State, request: &Request) -> Result<(Box<Forecast>, Option<Name
         (Command::PutContainer { name, specification }, [_, bytes @ (1..)]) => {
             (with_image(state, &specification.image, bytes)?, Some(name.clone()))
         }
-        (Command::PutContainer { name, .. }, _) => (state.clone(), Some(name.clone())),
+        (
+            Command::PutContainer { name, .. }
+            | Command::Scale { name, .. }
+            | Command::Restart { name, .. },
+            _,
+        ) => (state.clone(), Some(name.clone())),
         _ => (state.clone(), None),
     };
     Ok((Box::new(Forecast::new(copy, &command)), subject))

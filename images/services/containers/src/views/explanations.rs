@@ -3,6 +3,7 @@
 use sched::capacity::Obstacle;
 use sched::explain::{DryRun, Explanation, Prospect, Standing};
 use sched::state::{Ending, State, Step};
+use sched::status::ContainerStatus;
 use sched::{Name, ReplicaId};
 use shell::{Listing, Record, Value};
 
@@ -45,6 +46,7 @@ pub(crate) fn container(Explanation { waiting, replicas, omitted }: &Explanation
         .with("waiting", waiting.map_or(0, |it| it.unplaced))
         .with("blocked", is_blocked)
         .with("problem", waiting.and_then(|it| it.pending).map(Value::text))
+        .with("advice", waiting.and_then(|it| it.shortage).map(Value::text))
         .with(
             "prospect",
             waiting.map(|it| Value::text(format_args!("{} {}", it.replica, it.prospect))),
@@ -92,8 +94,8 @@ pub(crate) fn dry_run(
     for (replica, action, node) in run.steps.iter().filter_map(action) {
         steps.push([Value::text(replica), action.into(), node.into()]);
     }
-    let mut problems = Listing::new(&["container", "problem"]);
-    for (name, count, pending) in &run.pending {
+    let mut problems = Listing::new(&["container", "problem", "advice"]);
+    for ContainerStatus { name, unplaced: count, pending, shortage, .. } in &run.pending {
         // Those that lack as many already are not its fault.
         if Some(name) == subject
             || before.containers().get(name).is_none_or(|it| it.unplaced() < *count)
@@ -103,12 +105,13 @@ pub(crate) fn dry_run(
             problems.push([
                 Value::text(name),
                 Value::text(format_args!("{count} would wait: {cause}")),
+                shortage.map(Value::text).into(),
             ]);
         }
     }
     for id in run.stranded.iter().filter(|_| subject.is_none()) {
         let problem = format_args!("{id} would stay on a node that is being drained");
-        problems.push([Value::text(&id.container), Value::text(problem)]);
+        problems.push([Value::text(&id.container), Value::text(problem), Value::Null]);
     }
     result
         .with("dry_run", true)

@@ -67,14 +67,19 @@ pub(crate) fn migrations(state: &State) -> Record {
 /// `None` if the node has not joined. Only the node itself knows the `connections` that it relays.
 pub(crate) fn drain(state: &State, key: NodeKey, connections: Option<usize>) -> Option<Record> {
     let status = explain::drain(state, key)?;
-    let mut replicas = Listing::new(&["replica", "progress", "problem"]);
+    let mut replicas = Listing::new(&["replica", "progress", "problem", "finishing"]);
     for (id, departure) in &status.replicas {
         let text = Value::from(departure.map(Value::text));
         replicas.push(match departure {
             Some(Departure::Retries { .. } | Departure::Protected | Departure::Stuck { .. }) => {
-                [Value::text(id), Value::Null, text]
+                [Value::text(id), Value::Null, text, false.into()]
             }
-            _ => [Value::text(id), text, Value::Null],
+            _ => [
+                Value::text(id),
+                text,
+                Value::Null,
+                (*departure == Some(Departure::Finishes)).into(),
+            ],
         });
     }
     let mut images = Listing::new(&["image", "other_copies", "problem"]);

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::limits::{SCHED_IMAGE_COPIES, SCHED_LEASE_MS};
 use crypto::Digest;
 use sched::explain::{self, Departure};
-use sched::state::{Container, Holding, Phase};
+use sched::spec::{RestartPolicy, WithoutMajority};
+use sched::state::{Container, Exit, Holding, Phase, State};
 use sched::testing::reference::{Reference, When};
-use sched::{Epoch, Name, ReplicaId, status};
+use sched::{Epoch, Name, ReplicaId, SchedulingStrategy, status};
 
 use super::machine::{CAPACITY, Machine};
 use super::programs::{Program, behaviour};
@@ -18,23 +19,30 @@ const CONVERGE_WITHIN_S: u64 = 120;
 
 /// A cluster is at rest after this time without a plan. That is longer than any wait between two moves.
 const REST_MS: u64 = 9_000;
+/// For so long after an upgrade, reports from before it may arrive.
+const STALE_MS: u64 = 10_000;
+/// For so long on a slow clock, a node without a leader may only suspend its programs.
+const LEADERLESS_MS: u64 = 2_200;
 
 /// A lease on a slow clock, and the time to tell the log.
 const FAILOVER_MS: u64 = SCHED_LEASE_MS + 1_000;
 
 impl World {
-    /// The programs that would execute now. Only on a machine that has just been paused does that depend on
-    /// asking the scheduler; any other must have been told to stop in time.
+    /// The programs that would execute now. Only on a machine that was paused, or knows a leader or has just
+    /// done so, does that depend on asking the scheduler; any other must have been told to stop in time.
     fn executing<'a>(
         &self,
         machine: &'a Machine,
     ) -> impl Iterator<Item = (Epoch, &'a Program)> + use<'a> {
         let now = machine.clock(self.now);
+        let may_suspend = machine.was_paused
+            || machine.leader.is_some()
+            || self.now <= machine.leader_changed_at + LEADERLESS_MS;
         let programs = machine.programs.iter().map(|(epoch, program)| (*epoch, program));
         programs.filter(move |(epoch, program)| {
             let scheduler = machine.scheduler.as_ref();
             !program.is_frozen
-                && (!machine.was_paused || scheduler.is_some_and(|it| it.may_run(*epoch, now)))
+                && (!may_suspend || scheduler.is_some_and(|it| it.may_run(*epoch, now)))
         })
     }
 
@@ -42,10 +50,23 @@ impl World {
     pub(super) fn check_owners(&mut self) {
         let (mut seen, mut running) = (BTreeSet::new(), Vec::new());
         for (index, machine) in self.machines.iter().enumerate() {
-            for (epoch, Program { id, .. }) in self.executing(machine) {
-                assert!(seen.insert(id), "one owner: {id} runs twice");
+            for (epoch, Program { id, revision, .. }) in self.executing(machine) {
                 let is_owner = self.log.state.is_current(id, epoch)
                     && self.log.state.replica(id).is_some_and(|it| it.node == key(index));
+                let is_alone = || {
+                    machine
+                        .scheduler
+                        .as_ref()
+                        .is_some_and(|it| !it.has_lease(machine.clock(self.now)))
+                };
+                if !is_owner
+                    && revision.template.without_majority == WithoutMajority::KeepRunning
+                    && is_alone()
+                {
+                    running.push((index, epoch));
+                    continue;
+                }
+                assert!(seen.insert(id), "one owner: {id} runs twice");
                 assert!(is_owner, "one owner: {id} runs under an epoch that has ended");
                 running.push((index, epoch));
             }
@@ -78,7 +99,7 @@ impl World {
             let replica = self.log.state.replica(id).unwrap();
             let owner = &self.machines[index_of(replica.node)];
             let runs = owner.backlog.is_none()
-                && owner.programs.get(&replica.epoch).is_some_and(|it| !it.is_frozen);
+                && self.executing(owner).any(|(epoch, _)| epoch == replica.epoch);
             if !runs && replica.phase == Phase::Healthy {
                 let target =
                     replica.migration.map_or(owner, |it| &self.machines[index_of(it.to.node)]);
@@ -102,7 +123,13 @@ impl World {
         let machine = &self.machines[index];
         let needs =
             machine.programs.values().map(|program| program.revision.template.resources.amounts());
-        let sum = needs.fold([0; 4], |sum, it| std::array::from_fn(|at| sum[at] + it[at]));
+        let mut sum = needs.fold([0; 4], |sum, it| std::array::from_fn(|at| sum[at] + it[at]));
+        let code: BTreeMap<_, _> = machine
+            .programs
+            .values()
+            .map(|it| (it.revision.digest, it.revision.code_bytes))
+            .collect();
+        sum[sched::resources::MEMORY] += code.into_values().map(u64::from).sum::<u64>();
         let mut capacity = CAPACITY;
         capacity.cpu_millis = capacity.cpu_millis * u64::from(self.cpu_percent_max) / 100;
         let fits = sum.iter().zip(capacity.amounts()).all(|(sum, max)| *sum <= max);
@@ -126,13 +153,64 @@ impl World {
                     "images: {name} has lost one"
                 );
             }
-            let healthy =
-                container.replicas.values().filter(|it| it.phase == Phase::Healthy).count();
+            let serves = |revision| behaviour(container.revision(revision).unwrap()) != "deaf";
+            let healthy = container
+                .replicas
+                .values()
+                .filter(|it| it.phase == Phase::Healthy && serves(it.revision))
+                .count();
             let floor = self.floors.entry(name.clone()).or_default();
             *floor = healthy.max(*floor).min(container.policy.replicas.into());
         }
         self.floors.retain(|name, _| state.containers().contains_key(name));
         self.check_availability();
+    }
+
+    /// Every restart has a reason and a time, and only a replica that keeps running returns.
+    pub(super) fn check_restarts(&mut self, before: &State) {
+        let state = &self.log.state;
+        for (origin, id) in state.origins().iter().filter(|_| state.is_extended()) {
+            let now = state.replica(id).unwrap();
+            let then = before.replica(id).filter(|it| it.origin == *origin);
+            if then.is_none() && *origin <= before.last_epoch() {
+                let template = &state.containers()[&id.container].target().template;
+                assert!(
+                    template.without_majority == WithoutMajority::KeepRunning,
+                    "one owner: {id} is back"
+                );
+                self.counts.increment("adoption");
+            } else if now.restarts > then.map_or(0, |it| it.restarts)
+                && self.now > self.log.extended_at + STALE_MS
+            {
+                assert!(
+                    now.last_exit_unix_seconds > 0 || then.is_some_and(|it| it.last_exit.is_some()),
+                    "reasons: {id} has no time"
+                );
+                self.counts.increment(match now.last_exit.expect("reasons: a restart has none") {
+                    Exit::LeaseLapsed => "restart after a lapse",
+                    Exit::NodeLost => "restart after a loss",
+                    Exit::Preempted | Exit::Drained => "restart after an eviction",
+                    Exit::Operator => "restart on request",
+                    _ => "restart after a failure",
+                });
+            }
+        }
+    }
+
+    /// A program that its node knows to have a successor is stopped, even if it keeps running otherwise.
+    pub(super) fn check_successors(&self, index: usize) {
+        let machine = &self.machines[index];
+        let state = machine.scheduler.as_ref().unwrap().state();
+        for (epoch, Program { id, .. }) in machine.programs.iter().filter(|(_, it)| !it.is_frozen) {
+            let is_vacant = || {
+                state.replica(id).is_none()
+                    && state.containers().get(&id.container).is_some_and(|it| it.unplaced() > 0)
+            };
+            assert!(
+                state.is_owner(key(index), *epoch) || is_vacant(),
+                "one owner: {id} is replaced"
+            );
+        }
     }
 
     pub(super) fn serving(&self, name: &Name) -> impl Iterator<Item = &Program> {
@@ -193,12 +271,16 @@ impl World {
         }
         for (name, container) in state.containers() {
             self.settled(name, container, &reference)?;
+            require(!self.could_spread(name, container, &reference), "it could spread", name)?;
         }
         let cordoned = state.nodes().iter().filter(|(_, node)| node.is_cordoned);
         for (id, departure) in
             cordoned.flat_map(|(key, _)| explain::drain(state, *key).unwrap().replicas)
         {
             let is_right = match departure {
+                Some(Departure::Finishes) => {
+                    reference.entry(&id).revision.template.restart != RestartPolicy::Always
+                }
                 Some(Departure::Protected) => !reference.may_evict(&id),
                 Some(Departure::Stuck { .. }) => {
                     reference.spots(&id, &reference.entry(&id).revision, When::Now).is_empty()
@@ -208,6 +290,30 @@ impl World {
             require(is_right, "it could leave its node", &id)?;
         }
         Ok(())
+    }
+
+    fn could_spread(&self, name: &Name, container: &Container, reference: &Reference) -> bool {
+        let (target, policy) = (container.target(), &container.policy);
+        let own = || {
+            container
+                .replicas
+                .iter()
+                .filter(|(_, it)| it.revision == target.number && !it.phase.is_final())
+        };
+        let count = |node| own().filter(|(_, it)| it.node == node).count();
+        let mut movable = own().filter(|(_, it)| it.phase == Phase::Healthy && it.failures == 0);
+        policy.strategy == SchedulingStrategy::Spread
+            && policy.is_movable
+            && self.log.state.settings().defragments
+            && target.template.constraints.groups.is_empty()
+            && movable.any(|(&number, it)| {
+                let spots = reference.spots(
+                    &ReplicaId { container: name.clone(), number },
+                    target,
+                    When::Now,
+                );
+                spots.iter().any(|spot| count(spot.node) + 1 < count(it.node))
+            })
     }
 
     fn settled(

@@ -20,7 +20,7 @@ impl World {
         match self.prng.below(12) {
             0 => self.crash(victim),
             1 => self.pause(victim),
-            2 => self.cut_off(victim),
+            2 => self.isolate(victim),
             3 => {
                 let companion = self.any_machine();
                 self.cut_off(victim);
@@ -95,6 +95,12 @@ impl World {
     pub(super) fn cut_off(&mut self, index: usize) {
         self.machines[index].is_cut_off = true;
         self.count("partition");
+    }
+
+    /// The same, and the machine notices that it has no leader.
+    pub(super) fn isolate(&mut self, index: usize) {
+        self.cut_off(index);
+        self.send_input(index, 300, Input::Leader(None));
     }
 
     pub(super) fn recover(&mut self, index: usize) {

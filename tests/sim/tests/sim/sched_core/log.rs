@@ -26,6 +26,8 @@ pub(super) struct Log {
     pub(super) planned_at: u64,
     /// When the last reign has begun, which gives every session a full lease.
     pub(super) led_at: u64,
+    /// When the state was last without extensions.
+    pub(super) extended_at: u64,
 }
 
 impl Log {
@@ -39,6 +41,7 @@ impl Log {
             leaderless_until: 0,
             planned_at: 0,
             led_at: 0,
+            extended_at: 0,
         }
     }
 }
@@ -48,7 +51,23 @@ impl World {
         self.machines[self.log.leader].is_in_touch() && self.now >= self.log.leaderless_until
     }
 
-    pub(super) fn propose(&mut self, machine: usize, ticket: Option<Ticket>, command: Vec<u8>) {
+    pub(super) fn propose(&mut self, machine: usize, ticket: Option<Ticket>, mut command: Vec<u8>) {
+        if self.has_old_member
+            && let Ok(decoded) = Command::decode(&command)
+            && decoded.extension().is_some()
+        {
+            self.count("unsupported command");
+            if let Some(ticket) = ticket {
+                assert!(decoded == Command::Extend, "upgrade: a scheduler proposes {decoded:?}");
+                return self.send_input(
+                    machine,
+                    0,
+                    Input::Entries { length: 0, outcome: Some((ticket, false)) },
+                );
+            }
+            let Some(fallback) = decoded.fallback() else { return };
+            command = fallback.encode();
+        }
         let (boot, delay) = (self.machines[machine].boot, self.delay());
         let deadline = self.now + OUTCOME_WITHIN;
         self.schedule(delay, SimEvent::Commit { machine, boot, ticket, command, deadline });
@@ -95,8 +114,12 @@ impl World {
         if before.history().last() != self.log.state.history().last() {
             self.count_endings(&before);
         }
+        if !before.is_extended() {
+            self.log.extended_at = self.now;
+        }
         self.log.entries.push((command, self.now, outcome.clone()));
         self.check_commit();
+        self.check_restarts(&before);
         if length.is_multiple_of(16) {
             self.log.state.check_invariants();
             self.log.snapshot = (length, self.log.state.save());

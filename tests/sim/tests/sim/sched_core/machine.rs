@@ -26,6 +26,7 @@ pub(super) struct Machine {
     pub(super) disk: BTreeSet<Digest>,
     pub(super) applied: usize,
     pub(super) leader: Option<usize>,
+    pub(super) leader_changed_at: u64,
     /// While it is paused: what has arrived.
     pub(super) backlog: Option<Vec<Input>>,
     /// Whether it is paused, or has not yet worked off its backlog.
@@ -104,7 +105,7 @@ impl World {
             }
             Input::Message { from, message } => scheduler.handle_message(from, &message, now),
             Input::Leader(leader) => {
-                machine.leader = leader;
+                (machine.leader, machine.leader_changed_at) = (leader, self.now);
                 scheduler.handle_leader(leader.map(key));
             }
             Input::Entries { length, outcome } => {
@@ -148,6 +149,7 @@ impl World {
         while let Some(output) = self.machines[index].scheduler.as_mut().unwrap().poll_output(now) {
             self.carry_out(index, output);
         }
+        self.check_successors(index);
         let machine = &mut self.machines[index];
         let Some(deadline) = machine.scheduler.as_ref().unwrap().poll_timeout() else { return };
         if deadline <= now {

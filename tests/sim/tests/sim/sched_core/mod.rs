@@ -6,6 +6,7 @@ mod checkers;
 mod faults;
 mod log;
 mod machine;
+mod operations;
 mod operator;
 mod programs;
 mod rules;
@@ -27,6 +28,10 @@ enum Profile {
     Moving,
     /// Those with every kind of fault, some of them in the midst of migrations.
     Hostile,
+    /// The same with large code, restarts, and replicas that keep running without a majority.
+    Operated,
+    /// That in a cluster which has an old member during the first half.
+    Upgraded,
 }
 
 impl Profile {
@@ -36,7 +41,8 @@ impl Profile {
             Profile::Calm => 8,
             Profile::Faulty => 16,
             Profile::Moving => 4,
-            Profile::Hostile => 8,
+            Profile::Hostile | Profile::Operated => 8,
+            Profile::Upgraded => 2,
         }
     }
 }
@@ -45,14 +51,19 @@ impl Profile {
 fn run(profile: Profile, seed: u64) -> Counts<&'static str> {
     let mut world = World::new(seed, if seed.is_multiple_of(3) { 3 } else { 5 });
     world.is_calm = matches!(profile, Profile::Calm | Profile::Moving);
-    world.is_hostile = matches!(profile, Profile::Hostile);
-    let is_moving = matches!(profile, Profile::Moving | Profile::Hostile);
+    world.has_old_member = matches!(profile, Profile::Upgraded);
+    world.is_operated = matches!(profile, Profile::Operated | Profile::Upgraded);
+    world.is_hostile = matches!(profile, Profile::Hostile) || world.is_operated;
+    let is_moving = matches!(profile, Profile::Moving) || world.is_hostile;
     world.run_for(2_000);
     if is_moving {
         world.prepare();
     }
-    for _ in 0..40 {
-        if is_moving {
+    for step in 0..40 {
+        world.has_old_member &= step < 20;
+        if world.is_operated {
+            world.maintain()
+        } else if is_moving {
             world.rearrange()
         } else {
             world.operate()
@@ -61,7 +72,7 @@ fn run(profile: Profile, seed: u64) -> Counts<&'static str> {
             Profile::Calm | Profile::Moving => world.change_leader(),
             // Migrations need replicas that run, and bring faults of their own.
             Profile::Hostile if world.prng.chance(2, 3) => {}
-            Profile::Faulty | Profile::Hostile => world.inject_fault(),
+            _ => world.inject_fault(),
         }
         let pause_ms = world.prng.between(0, 3_000);
         world.run_for(pause_ms);
@@ -101,8 +112,19 @@ fn migrations_survive_every_fault() {
     sweep(Profile::Hostile, &[&faults[..], &endings[..]].concat());
 }
 
+#[test]
+fn restarts_have_reasons_and_kept_replicas_are_adopted_or_stopped() {
+    let restarts = ["restart after a loss", "restart on request", "restart after a failure"];
+    sweep(Profile::Operated, &[&restarts[..], &["adoption", "spread"]].concat());
+}
+
+#[test]
+fn nothing_new_reaches_the_log_before_all_members_support_it() {
+    sweep(Profile::Upgraded, &["unsupported command", "placement"]);
+}
+
 /// Each bug with what it violates, and the seed at which the search begins: the last that has found it.
-const BUGS: [(Bug, Profile, &str, u64); 16] = [
+const BUGS: [(Bug, Profile, &str, u64); 19] = [
     (Bug::NoDriftMargin, Profile::Faulty, "one owner", 17),
     (Bug::LeaseCountedFromGrant, Profile::Faulty, "one owner", 15),
     (Bug::NoWaitAfterLeaderChange, Profile::Faulty, "one owner", 0),
@@ -119,6 +141,9 @@ const BUGS: [(Bug, Profile, &str, u64); 16] = [
     (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 10),
     (Bug::RestartWhileMigrating, Profile::Hostile, "one owner", 1),
     (Bug::ConclusionEpochIgnored, Profile::Hostile, "one owner", 23),
+    (Bug::EveryReplicaKept, Profile::Faulty, "one owner", 0),
+    (Bug::CodeNotCounted, Profile::Operated, "capacity", 0),
+    (Bug::ListenerIgnored, Profile::Calm, "availability", 0),
 ];
 
 #[test]

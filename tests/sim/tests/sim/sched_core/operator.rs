@@ -1,7 +1,7 @@
 //! A user who uploads images, puts and deletes containers and groups, drains nodes and moves replicas.
 
 use crypto::Digest;
-use sched::spec::{Group, HealthCheck, RestartPolicy, Settings, Specification};
+use sched::spec::{Group, HealthCheck, RestartPolicy, Settings, Specification, WithoutMajority};
 use sched::state::Command;
 use sched::testing::{digest, name, specification};
 use sched::{PlacementGroup, SchedulingStrategy, explain};
@@ -13,8 +13,10 @@ const CONTAINERS: [&str; 3] = ["a", "b", "c"];
 const GROUPS: [&str; 2] = ["g", "h"];
 
 /// The last two would cost availability without any fault.
-const PROGRAMS: [&str; 9] =
-    ["good", "good", "good", "good", "sick", "broken", "brief", "job", "flaky"];
+const PROGRAMS: [&str; 13] = [
+    "good", "good", "good", "good", "good", "good", "deaf", "greedy", "sick", "broken", "brief",
+    "job", "flaky",
+];
 
 const QUICK: Settings =
     Settings { cpu_percent: 100, bandwidth_percent: 100, defragments: true, settle_ms: 2_000 };
@@ -52,6 +54,18 @@ impl World {
                 Command::PutContainer { name: subject, specification }
             }
             _ => Command::PutContainer { name: subject, specification: self.any_container(image) },
+        };
+        self.propose(machine, None, command.encode());
+    }
+
+    /// Restarts or scales a container, or does anything else.
+    pub(super) fn maintain(&mut self) {
+        let (machine, name) = (self.any_machine(), name(self.pick(&CONTAINERS)));
+        let command = match self.prng.below(8) {
+            0 | 1 => Command::Restart { name, number: self.pick(&[None, Some(1), Some(2)]) },
+            2 => Command::Scale { name, replicas: self.prng.below(9) as u16 },
+            3..=5 => return self.operate(),
+            _ => return self.rearrange(),
         };
         self.propose(machine, None, command.encode());
     }
@@ -119,7 +133,7 @@ impl World {
     }
 
     fn any_demanding_container(&mut self) -> Specification {
-        use SchedulingStrategy::{BestFit, BinPack, FirstFit};
+        use SchedulingStrategy::{BestFit, BinPack, FirstFit, Spread};
         let mut container = self.any_container("one");
         let Specification { template, policy, .. } = &mut container;
         if self.prng.chance(2, 3) {
@@ -137,7 +151,7 @@ impl World {
         constraints.groups =
             GROUPS.into_iter().filter(|_| self.prng.chance(1, 3)).map(name).collect();
         (policy.priority, policy.reserved) = (self.pick(&[0, 0, 1, 2]), self.pick(&[0, 0, 0, 1]));
-        policy.strategy = self.pick(&[FirstFit, BestFit, BinPack]);
+        policy.strategy = self.pick(&[FirstFit, BestFit, BinPack, Spread]);
         policy.disruptions_max = self.pick(&[None, None, Some(0), Some(1)]);
         policy.is_movable = self.prng.chance(5, 6);
         container
@@ -149,11 +163,12 @@ impl World {
         machine.disk.insert(digest);
         machine.scheduler.as_mut().unwrap().handle_image(digest, true, now);
         self.drain(index);
-        self.propose(
-            index,
-            None,
-            Command::PutImage { name: name(image), digest, size_bytes: 9, members: 1 }.encode(),
-        );
+        let (name, size_bytes, members) = (name(image), 9, 1);
+        let command = match u32::from(self.is_operated) * u32::from(digest.0[1]) * (10 << 20) {
+            0 => Command::PutImage { name, digest, size_bytes, members },
+            code_bytes => Command::PutLargeImage { name, digest, size_bytes, members, code_bytes },
+        };
+        self.propose(index, None, command.encode());
     }
 
     fn any_container(&mut self, image: &str) -> Specification {
@@ -165,6 +180,9 @@ impl World {
         template.resources.memory_bytes = self.pick(&[1 << 20, 24 << 20]);
         template.restart =
             self.pick(&[RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never]);
+        if self.is_operated && self.prng.chance(1, 2) {
+            template.without_majority = WithoutMajority::KeepRunning;
+        }
         container.policy.surge = self.pick(&[1, 1, 3]);
         if !self.is_calm && self.prng.chance(1, 4) {
             (container.policy.surge, container.policy.unavailable) = (self.pick(&[0, 1]), 1);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use sched::spec::RestartPolicy;
-use sched::state::{Ending, Revision};
+use sched::state::{Ending, Exit, Revision};
 use sched::{Epoch, Event, NodeKey, ReplicaId, Scheduler};
 
 use super::world::{Input, World, index_of};
@@ -113,7 +113,8 @@ impl World {
         let (healthy, started) = ((self.prng.between(2, 200), Event::Healthy), (1, Event::Started));
         let program = self.program(index, epoch);
         let script = match behaviour(&program.revision) {
-            "good" => vec![started, healthy],
+            "good" | "deaf" => vec![started, healthy],
+            "greedy" => vec![started, (50, Event::Failed(Exit::OutOfMemory))],
             "sick" => vec![started, (50, Event::Unhealthy)],
             "broken" => vec![(1, Event::Trapped)],
             "brief" => vec![started, healthy, (300, Event::Exited(1))],
@@ -134,8 +135,11 @@ impl World {
         let program = self.program(index, epoch);
         assert!(program.is_complete, "messages: {} runs without all of its state", program.id);
         (program.is_frozen, program.emigration) = (false, None);
-        if program.memory.is_healthy {
-            let serial = program.serial;
+        let (serial, is_healthy) = (program.serial, program.memory.is_healthy);
+        if !matches!(behaviour(&program.revision), "deaf" | "broken") {
+            self.signal(index, 1, epoch, Signal::Event { serial, event: Event::Listening });
+        }
+        if is_healthy {
             self.signal(index, 10, epoch, Signal::Event { serial, event: Event::Healthy });
         }
         self.await_script(index, epoch);

@@ -22,7 +22,7 @@ fn cluster() -> World {
     world
 }
 
-fn running(specification: Specification) -> World {
+pub(super) fn running(specification: Specification) -> World {
     let mut world = cluster();
     assert_eq!(world.put(specification), Effect::Created);
     world.run_for(2_000);
@@ -30,7 +30,7 @@ fn running(specification: Specification) -> World {
 }
 
 /// Each replica takes a whole machine.
-fn large(program: &str, replicas: u16) -> Specification {
+pub(super) fn large(program: &str, replicas: u16) -> Specification {
     let mut specification = container(program, replicas);
     specification.template.resources.cpu_millis = 1_000;
     specification
@@ -42,19 +42,19 @@ fn variant(mut specification: Specification, argument: &str) -> Specification {
 }
 
 impl World {
-    fn put(&mut self, specification: Specification) -> Effect {
+    pub(super) fn put(&mut self, specification: Specification) -> Effect {
         self.commit(Command::PutContainer { name: name("web"), specification }.encode()).unwrap()
     }
 
-    fn web(&self) -> ContainerStatus {
+    pub(super) fn web(&self) -> ContainerStatus {
         status::container(&self.log.state, "web").unwrap()
     }
 
-    fn revisions_serving(&self) -> Vec<u32> {
+    pub(super) fn revisions_serving(&self) -> Vec<u32> {
         self.serving(&name("web")).map(|program| program.revision.number).collect()
     }
 
-    fn total(&self, counter: fn(Counters) -> u64) -> u64 {
+    pub(super) fn total(&self, counter: fn(Counters) -> u64) -> u64 {
         let schedulers = self.machines.iter().filter_map(|machine| machine.scheduler.as_ref());
         schedulers.map(|it| counter(it.status(base::Instant::ORIGIN).counters)).sum()
     }
@@ -92,7 +92,7 @@ fn a_replica_moves_when_its_owner_is_cut_off() {
     let mut world = running(large("good", 1));
     let (id, before) = world.web().replicas[0].clone();
     world.is_calm = false;
-    world.cut_off(0);
+    world.isolate(0);
     world.run_for(SCHED_LEASE_MS + 1_500);
     let (same_id, after) = world.web().replicas[0].clone();
     assert_eq!((before.node, after.node, &same_id), (key(0), key(1), &id));

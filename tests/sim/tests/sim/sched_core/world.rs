@@ -84,6 +84,10 @@ pub(super) struct World {
     /// The most that CPU was ever oversubscribed. A machine may not know yet that this has ended.
     pub(super) cpu_percent_max: u16,
     pub(super) counts: Counts<&'static str>,
+    /// Whether a member lacks the extensions of the format.
+    pub(super) has_old_member: bool,
+    /// Whether images have large code, and the user restarts, scales and lets replicas keep running.
+    pub(super) is_operated: bool,
     pub(super) is_verbose: bool,
     queue: Queue<SimEvent>,
     serial: u64,
@@ -104,6 +108,8 @@ impl World {
             answers: BTreeMap::new(),
             stalls: BTreeMap::new(),
             cpu_percent_max: 100,
+            has_old_member: false,
+            is_operated: false,
             counts: Counts::default(),
             is_verbose: std::env::var_os("SIM_LOG").is_some(),
             queue: Queue::default(),
