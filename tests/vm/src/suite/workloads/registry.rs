@@ -109,7 +109,9 @@ impl Registry {
         layer: &Value,
     ) -> Result<String> {
         let config = self.push_blob(&self.write("image.json", config)?, kind)?;
-        let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer] });
+        let manifest = json!({
+            "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer],
+        });
         let file = self.write("manifest.json", &manifest)?;
         put(&self.url(&format!("manifests/{tag}")), &file, MANIFEST)?;
         Ok(format!("sha256:{}", sha256(&file)?))
