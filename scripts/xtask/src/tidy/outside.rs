@@ -7,7 +7,7 @@ use super::manifest::{Dependency, Manifests, Package};
 /// and to the workspace's manifest the reason.
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
-    ("base64ct", "trace launcher"),
+    ("base64ct", "trace launcher oci"),
     ("crc", "base"),
     ("curve25519-dalek", "crypto"),
     ("ed25519-dalek", "crypto native"),
@@ -56,7 +56,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("socket2", "gateway vswitch launcher"),
     ("stats_alloc", "native interpreters"),
     ("strsim", "configfile"),
-    ("tar", "backup"),
+    ("tar", "backup oci"),
     ("tinywasm", "interpreters"),
     ("toml", "configfile coterie xtask"),
     ("ureq", "launcher coterie harness"),

@@ -26,6 +26,7 @@ mod mesh_messages;
 mod mesh_registry;
 mod node;
 mod notice;
+mod oci;
 mod offload;
 mod otlp;
 mod pci;
@@ -202,6 +203,7 @@ pub(crate) const ALL: &[Target] = &[
     // scripts
     target("backup", "the file of a backup: refused, or restored", 1_000, backup::run),
     target("config_file", "TOML, YAML and JSON: refused, or written back", 5_000, config_file::run),
+    target("oci", "what a registry sends: sizes and paths stay in bounds", 3_000, oci::run),
 ];
 
 const fn target(name: &'static str, summary: &'static str, rounds: u32, run: fn(&[u8])) -> Target {
