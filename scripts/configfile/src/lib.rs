@@ -20,13 +20,13 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::Context;
-use base::notation::Unit;
+use base::notation::{Unit, known_name};
 use serde::de::DeserializeOwned;
 
 pub use error::{Error, nearest};
 use text::Syntax;
 pub use to_yaml::to_yaml;
-use tree::Node;
+use tree::{Content, Node};
 
 const FILE_MAX_BYTES: usize = 16 << 20;
 
@@ -73,6 +73,24 @@ impl Document {
     pub fn parse<T: DeserializeOwned>(&self, units: &[(&str, Unit)]) -> Result<T, Error> {
         let parsed = T::deserialize(reader::Reader::new(&self.root, units));
         parsed.map_err(|error| error.in_file(&self.name, &self.text))
+    }
+
+    /// A copy that lacks these tables, for a type that does not know them.
+    pub fn without(&self, tables: &[&str]) -> Document {
+        let mut root = self.root.clone();
+        if let Content::Table(entries) = &mut root.content {
+            entries.retain(|(key, _)| known_name(key, tables).is_none());
+        }
+        Document { name: self.name.clone(), text: self.text.clone(), root }
+    }
+
+    /// Whether it has the field to which these keys lead, even if that is empty.
+    pub fn has(&self, keys: &[&str]) -> bool {
+        let found = keys.iter().try_fold(&self.root, |node, wanted| {
+            let mut entries = node.entries()?.iter();
+            entries.find_map(|(key, child)| known_name(key, &[wanted]).map(|_| child))
+        });
+        found.is_some()
     }
 
     /// The name of the file, for messages.

@@ -9,7 +9,7 @@ use crate::Error;
 /// The libraries allow several times this depth, which no setting comes near.
 pub(crate) const DEPTH_MAX: usize = 32;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Node {
     /// From 1 on. In a table, it is the line of the key.
     pub(crate) line: usize,
@@ -18,7 +18,7 @@ pub(crate) struct Node {
 
 pub(crate) type Entry = (String, Node);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Content {
     Null,
     Bool(bool),

@@ -6,6 +6,7 @@
 
 mod audit;
 mod backups;
+mod changes;
 mod clusters;
 mod command_line;
 mod containers;

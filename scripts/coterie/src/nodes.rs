@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::{console, enter, logs, machine, nodes};
+use launcher::program::UsageError;
 
 use crate::containers::{self, Replica};
 
@@ -39,6 +40,9 @@ pub(crate) enum Command {
         /// Keep printing what is added
         #[arg(short, long)]
         follow: bool,
+        /// The output of the replica that has failed in an update, or was replaced last
+        #[arg(short, long, conflicts_with = "follow")]
+        previous: bool,
     },
 }
 
@@ -75,9 +79,14 @@ impl Command {
                 return console::attach(&machine::serial_socket(node), node);
             }
             Self::Sh { node, command } => return run_in_shell(&enter(&folder)?, &node, &command),
-            Self::Logs { source, follow } => match source {
+            Self::Logs { source, follow, previous } => match source {
+                LogSource::Node(_) if previous => {
+                    return Err(UsageError("--previous needs a container".into()).into());
+                }
                 LogSource::Node(node) => logs::show(enter(&folder)?.parse_node(&node)?, follow)?,
-                LogSource::Replica(it) => containers::logs::show(&enter(&folder)?, &it, follow)?,
+                LogSource::Replica(it) => {
+                    containers::logs::show(&enter(&folder)?, &it, previous, follow)?
+                }
             },
         }
         Ok(ExitCode::SUCCESS)

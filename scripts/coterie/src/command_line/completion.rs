@@ -58,7 +58,7 @@ impl Existing {
     fn offer(&self, argument: Arg) -> Arg {
         let placeholder = argument.get_value_names().map_or("", |names| names[0].as_str());
         let mut words = match placeholder {
-            "FILE" | "DISK-IMAGE" | "SOCKET" => vec![":files".into()],
+            "FILE" | "PROGRAM" | "DISK-IMAGE" | "SOCKET" => vec![":files".into()],
             "DIR" => vec![":directories".into()],
             "SAMPLING" | "URL" => vec!["off".into()],
             _ if placeholder.starts_with("NODE") => self.nodes.clone(),
@@ -139,6 +139,9 @@ mod tests {
             ("down --", "--help --name --state --version --wipe"),
             ("restore a --no", "--nodes"),
             ("run a --no", "--no-move --no-port"),
+            ("run ", ":files"),
+            ("run a --without-majority ", "keep-running stop"),
+            ("sc", "scale"),
             ("up --net s", "socket switch"),
             ("up --net = s", "socket switch"),
             ("up --machine ", "microvm q35"),

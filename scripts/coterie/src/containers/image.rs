@@ -2,26 +2,95 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use base::limits::{BLOB_MAX_BYTES, WASI_INODES_MAX, WASI_PATH_MAX_BYTES};
+use base::limits::{BLOB_MAX_BYTES, WASI_IMAGE_FILES_MAX, WASI_PATH_MAX_BYTES};
+use crypto::Digest;
+use launcher::cluster::api::Nodes;
+use launcher::cluster::launch::Progress;
+use oci::{Artifact, Entries, Reference};
 
-/// The entries of a directory and all below it: their paths, and the contents of those that are files.
+use super::catalog;
+use crate::installation::core_module;
+
+/// Where a program comes from. Paths are absolute, because commands change to the cluster's folder.
+#[derive(Debug)]
+pub(super) enum Origin {
+    File(PathBuf),
+    /// With the file of the user's credentials.
+    Registry(Reference, Option<PathBuf>),
+}
+
+/// What nodes store and run.
+pub(super) struct Image {
+    pub(super) bytes: Vec<u8>,
+    pub(super) digest: Digest,
+    /// What it was made of, for errors.
+    pub(super) label: String,
+}
+
+/// The entries of a directory and all below it.
 struct Tree {
-    entries: Vec<(String, Option<Vec<u8>>)>,
+    entries: Entries,
     /// How many more bytes fit into the image.
     room: usize,
 }
 
-pub(super) fn build(program: &Path, files: Option<&Path>) -> anyhow::Result<Vec<u8>> {
-    let mut image = read(program, BLOB_MAX_BYTES).with_context(|| program.display().to_string())?;
-    let Some(root) = files else { return Ok(image) };
-    let mut tree = Tree { entries: Vec::new(), room: BLOB_MAX_BYTES - image.len() };
-    tree.add_directory(root, "")?;
-    let entries: Vec<_> = tree.entries.iter().map(|(path, it)| (&**path, it.as_deref())).collect();
-    wasi::append_files(&mut image, &entries).with_context(|| root.display().to_string())?;
-    Ok(image)
+impl Origin {
+    pub(super) fn registry(reference: Reference) -> Origin {
+        let config = oci::docker_config().and_then(|file| std::path::absolute(file).ok());
+        Origin::Registry(reference, config)
+    }
+}
+
+impl Image {
+    pub(super) fn build(origin: &Origin, files: Option<&Path>) -> anyhow::Result<Image> {
+        let (mut label, found) = match origin {
+            Origin::File(path) => (
+                path.display().to_string(),
+                read(path, BLOB_MAX_BYTES).map(|it| (it, Entries::new())),
+            ),
+            Origin::Registry(it, config) => (it.to_string(), pull(it, config.as_deref())),
+        };
+        let (program, entries) = found.context(label.clone())?;
+        let mut bytes = core_module(program).context(label.clone())?;
+        let mut tree = Tree { entries, room: BLOB_MAX_BYTES.saturating_sub(bytes.len()) };
+        if let Some(root) = files {
+            tree.add_directory(root, "")?;
+            label += &format!(" with the files in {}", root.display());
+        }
+        if files.is_some() || !tree.entries.is_empty() {
+            let entries = tree.entries.iter().map(|(path, it)| (&**path, it.as_deref()));
+            wasi::append_files(&mut bytes, &Vec::from_iter(entries)).context(label.clone())?;
+        }
+        Ok(Image { digest: Digest::of(&bytes), bytes, label })
+    }
+
+    /// Checks it as a node with enough memory would.
+    pub(super) fn validate(&self) -> anyhow::Result<()> {
+        let limits =
+            wasm::Limits { translated_bytes: 8 * BLOB_MAX_BYTES, ..wasm::Limits::default() };
+        let module = wasm::Module::translate(&self.bytes, &limits).context(self.label.clone())?;
+        wasi::Program::new(module.into()).map(drop).context(self.label.clone())
+    }
+
+    pub(super) fn upload(&self, nodes: &mut Nodes, name: &sched::Name) -> anyhow::Result<()> {
+        catalog::upload(nodes, name, &self.bytes).context(self.label.clone())
+    }
+}
+
+fn pull(reference: &Reference, config: Option<&Path>) -> anyhow::Result<(Vec<u8>, Entries)> {
+    eprintln!("pulling {reference}");
+    let mut progress = Progress::new();
+    let show = &mut |count, size| {
+        progress.show(&format!("{}% of {} KiB", 10 * catalog::tenths(count, size), size >> 10));
+    };
+    let Artifact { program, files, has_settings } = oci::pull(reference, config, show)?;
+    if has_settings {
+        eprintln!("warning: the arguments and the environment of {reference} are not used");
+    }
+    Ok((program, files))
 }
 
 /// Reads no more than fits, whatever size the file claims to have.
@@ -29,7 +98,12 @@ fn read(file: &Path, room: usize) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(file)?.take(room as u64 + 1).read_to_end(&mut bytes)?;
     let max_mib = BLOB_MAX_BYTES >> 20;
-    ensure!(bytes.len() <= room, "an image has at most {max_mib} MiB, including its files");
+    ensure!(
+        bytes.len() <= room,
+        "an image has at most {max_mib} MiB, including its files, and this makes it {} MiB",
+        (BLOB_MAX_BYTES - room + bytes.len().max(file.metadata()?.len() as usize))
+            .div_ceil(1 << 20)
+    );
     Ok(bytes)
 }
 
@@ -54,8 +128,8 @@ impl Tree {
         ensure!(path != "kv" && path != "net", "every container has its own /{path}");
         ensure!(path.len() < WASI_PATH_MAX_BYTES, "a path has at most {WASI_PATH_MAX_BYTES} bytes");
         ensure!(
-            self.entries.len() < WASI_INODES_MAX,
-            "an image has at most {WASI_INODES_MAX} files and directories"
+            self.entries.len() < WASI_IMAGE_FILES_MAX,
+            "an image has at most {WASI_IMAGE_FILES_MAX} files and directories"
         );
         let contents = match kind {
             _ if kind.is_dir() => None,
@@ -66,7 +140,7 @@ impl Tree {
             _ => bail!("an image has only regular files and directories"),
         };
         self.room -= contents.as_ref().map_or(0, Vec::len);
-        self.entries.push((path.clone(), contents));
+        self.entries.insert(path.clone(), contents);
         Ok(kind.is_dir().then_some(path))
     }
 }
@@ -91,7 +165,9 @@ mod tests {
         fs::write(&program, PROGRAM).unwrap();
         fs::create_dir(&root).unwrap();
         fill(&root);
-        build(&program, Some(&root)).map_err(|error| format!("{error:#}"))
+        Image::build(&Origin::File(program), Some(&root))
+            .map(|it| it.bytes)
+            .map_err(|error| format!("{error:#}"))
     }
 
     #[test]
@@ -143,14 +219,18 @@ mod tests {
         // The section and the entry take 33 bytes.
         let most = BLOB_MAX_BYTES - PROGRAM.len() - 33;
         assert_eq!(sized(most), Ok(BLOB_MAX_BYTES));
-        assert!(sized(most + 1).unwrap_err().contains("too large"));
-        assert!(sized(1 << 36).unwrap_err().contains("a\": an image has at most 16 MiB"));
+        assert!(sized(most + 1).unwrap_err().contains("MiB: leave out"));
+        assert!(
+            sized(1 << 36)
+                .unwrap_err()
+                .contains(&format!("a\": an image has at most {} MiB", BLOB_MAX_BYTES >> 20))
+        );
         let counted = |count: usize| {
             image_of(|root| {
                 (0..count).for_each(|it| fs::write(root.join(it.to_string()), "").unwrap())
             })
         };
-        assert!(counted(WASI_INODES_MAX).is_ok());
-        assert!(counted(WASI_INODES_MAX + 1).unwrap_err().contains("at most 4096 files"));
+        assert!(counted(WASI_IMAGE_FILES_MAX).is_ok());
+        assert!(counted(WASI_IMAGE_FILES_MAX + 1).unwrap_err().contains("at most 16384 files"));
     }
 }

@@ -12,6 +12,8 @@ use super::{Replica, refusal, stacks};
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Longer than a node waits for the owner of a replica.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// So much of a log is shown after a failure.
+const LAST_LINES: usize = 20;
 
 struct Excerpt {
     epoch: u64,
@@ -21,13 +23,13 @@ struct Excerpt {
 
 pub(crate) fn show(
     description: &Description,
-    Replica { name, number }: &Replica,
+    replica: &Replica,
+    is_previous: bool,
     follow: bool,
 ) -> anyhow::Result<()> {
-    let replica = number.map(|number| format!("&replica={number}")).unwrap_or_default();
     let (mut ports, mut epoch, mut from) = (api::ports(description)?, None, 0);
     loop {
-        match fetch(ports[0], &format!("/v1/containers/{name}/logs?from={from}{replica}")) {
+        match fetch(ports[0], replica, is_previous, from) {
             Ok(excerpt) if epoch.replace(excerpt.epoch).is_some_and(|it| it != excerpt.epoch) => {
                 eprintln!("(another replica has taken its place)");
                 from = 0;
@@ -52,7 +54,30 @@ pub(crate) fn show(
     }
 }
 
-fn fetch(port: u16, path: &str) -> anyhow::Result<Excerpt> {
+/// The command that prints the log of a container or a replica.
+pub(super) fn command(subject: &str) -> String {
+    launcher::script::on_this_cluster(&format!("logs {subject}"))
+}
+
+/// Prints the end of a log on standard error. Returns whether there was any.
+pub(super) fn show_last_lines(port: u16, replica: &str, is_previous: bool) -> bool {
+    let excerpt = replica.parse().ok().and_then(|it| fetch(port, &it, is_previous, 0).ok());
+    let lines = excerpt.map(|it| last_lines(&it.bytes)).filter(|lines| !lines.is_empty());
+    lines.inspect(|lines| eprint!("last lines of {replica}:\n{lines}")).is_some()
+}
+
+/// Nobody has asked for them, so they must not control the terminal.
+fn last_lines(log: &[u8]) -> String {
+    let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    let text = String::from_utf8_lossy(&stacks::demangle(log)).replace(is_control, "");
+    let lines = text.lines().skip(text.lines().count().saturating_sub(LAST_LINES));
+    lines.flat_map(|line| ["    ", line, "\n"]).collect()
+}
+
+fn fetch(port: u16, replica: &Replica, is_previous: bool, from: u64) -> anyhow::Result<Excerpt> {
+    let mut path = format!("/v1/containers/{}/logs?from={from}", replica.name);
+    path.extend(replica.number.map(|number| format!("&replica={number}")));
+    path.extend(is_previous.then_some("&previous=true"));
     let response =
         client::agent(REPLY_TIMEOUT).get(format!("http://127.0.0.1:{port}{path}")).call();
     let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
@@ -64,4 +89,18 @@ fn fetch(port: u16, path: &str) -> anyhow::Result<Excerpt> {
     let (epoch, offset) =
         number("coterie-epoch").zip(number("coterie-offset")).context("invalid response")?;
     Ok(Excerpt { epoch, offset, bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_lines_are_few_and_plain() {
+        assert_eq!(last_lines(b"a\x1b\r\n\tb"), "    a\n    \tb\n");
+        for count in [LAST_LINES, LAST_LINES + 1, 5_000] {
+            let shown = last_lines(("a\n".repeat(count - 1) + "b").as_bytes());
+            assert_eq!(shown, "    a\n".repeat(LAST_LINES - 1) + "    b\n");
+        }
+    }
 }

@@ -3,17 +3,14 @@
 use std::io::{Write, stdout};
 use std::time::Duration;
 
-use anyhow::Context;
 use launcher::cluster::api::Nodes;
-use launcher::cluster::client;
 use launcher::cluster::state::Description;
-use launcher::script;
 use serde_json::Value;
 
-use super::{Replica, document, refusal};
+use super::{Replica, document, post_once};
 
-/// Longer than a node waits for the end of a migration.
-const END_TIMEOUT: Duration = Duration::from_secs(130);
+/// Longer than a node waits for the end of a migration, for which the largest image has to be copied.
+const END_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
@@ -41,14 +38,7 @@ pub(super) fn run(description: &Description, command: &Migrate) -> anyhow::Resul
     // Repeating the request could move the replica twice, so a query finds a node that serves.
     let mut nodes = Nodes::find(description)?;
     document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?)?;
-    let (status, text) =
-        client::call("POST", nodes.latest(), &path, END_TIMEOUT).with_context(|| {
-            format!("the result is unknown (see '{}')", script::on_this_cluster("ps"))
-        })?;
-    if status != 200 {
-        return Err(refusal(&text));
-    }
-    let report: Value = serde_json::from_str(&text)?;
+    let report = post_once(&nodes, &path, END_TIMEOUT)?;
     Ok(writeln!(stdout(), "{}", if *is_json { report.to_string() } else { describe(&report) })?)
 }
 

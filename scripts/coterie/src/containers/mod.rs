@@ -1,19 +1,27 @@
 //! The commands for containers and their images.
 
+pub(crate) mod application;
+mod catalog;
 mod image;
 pub(crate) mod logs;
 mod migrate;
+mod needs;
+mod options;
+mod rollout;
 mod run;
+mod settings;
 mod snapshot;
-mod specification;
+mod source;
 mod stacks;
+mod status;
 
 use std::io::{Write, stdout};
 use std::num::NonZeroU16;
 use std::str::FromStr;
 use std::time::Duration;
 
-use launcher::cluster::containers::{document, drain, refusal, show_dry_run, to_tables};
+use anyhow::Context;
+use launcher::cluster::containers::{document, drain, refusal, rows, show_dry_run, to_tables};
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::{api, client, enter};
 use launcher::script;
@@ -26,7 +34,29 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Upload a WebAssembly program, create or update its container, and wait until it runs
-    Run(Box<specification::Run>),
+    ///
+    /// Replaces all settings of an existing container, and shows what that changes. A job that has finished
+    /// runs again.
+    Run(Box<options::Run>),
+    /// Replace the replicas of a container one by one, or run a finished job again
+    Restart {
+        /// The container, or only its replica N
+        #[arg(value_name = "NAME[/N]")]
+        replica: Replica,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Change the number of replicas, and wait until they run
+    Scale {
+        /// The container
+        #[arg(value_parser = parse_name)]
+        name: String,
+        /// The number of replicas
+        #[arg(value_name = "N")]
+        replicas: u16,
+        #[command(flatten)]
+        output: Output,
+    },
     /// List containers and their replicas
     Ps(Output),
     /// Capture the complete state of a running replica, and show its digest
@@ -67,6 +97,10 @@ impl Command {
     pub(crate) fn run(self, folder: &Folder) -> anyhow::Result<()> {
         match self {
             Self::Run(command) => run::run(folder, &command),
+            Self::Restart { replica, output } => run::restart(folder, &replica, output.is_json),
+            Self::Scale { name, replicas, output } => {
+                run::scale(folder, &name, replicas, output.is_json)
+            }
             Self::Ps(output) => list(&enter(folder)?, "/v1/containers", output.is_json),
             Self::Snapshot(command) => snapshot::take(&enter(folder)?, &command),
             Self::Migrate(command) => migrate::run(&enter(folder)?, &command),
@@ -74,6 +108,19 @@ impl Command {
             Self::Rm { name } => remove(&enter(folder)?, &name),
             Self::Images(output) => list(&enter(folder)?, "/v1/images", output.is_json),
         }
+    }
+}
+
+/// Sends a request that must not be repeated to the node that has answered last.
+fn post_once(
+    nodes: &api::Nodes,
+    path: &str,
+    timeout: Duration,
+) -> anyhow::Result<serde_json::Value> {
+    let unknown = || format!("the result is unknown (see '{}')", script::on_this_cluster("ps"));
+    match client::call("POST", nodes.latest(), path, timeout).with_context(unknown)? {
+        (200, text) => Ok(serde_json::from_str(&text)?),
+        (_, text) => Err(refusal(&text)),
     }
 }
 

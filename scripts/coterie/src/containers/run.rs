@@ -1,169 +1,190 @@
-//! `run`: uploads a program, creates or updates its container, and waits until that runs.
+//! `run`, `restart` and `scale`: change one container, and wait until it runs.
 
 use std::io::{Write, stdout};
-use std::time::Duration;
 
 use anyhow::Context;
-use crypto::Digest;
 use launcher::cluster::api::{Answer, Nodes};
-use launcher::cluster::launch::Progress;
-use launcher::cluster::state::Folder;
+use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::{client, enter};
+use launcher::program::UsageError;
 use launcher::script;
-use serde_json::json;
+use sched::Name;
+use sched::spec::{ImageReference, Specification};
+use serde_json::{Value, json};
 
-use super::specification::Run;
-use super::{REPLY_TIMEOUT, document, image, show_dry_run};
+use super::catalog::{self, Catalog};
+use super::image::Image;
+use super::options::{Run, name_options};
+use super::rollout::{Rollout, State};
+use super::source::Source;
+use super::status::Status;
+use super::{REPLY_TIMEOUT, Replica, document, logs, needs, settings, show_dry_run};
 use crate::mesh::link;
 
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// A program without a listener has no other way to show that it works.
-const WATCH_FOR: Duration = Duration::from_millis(250);
-/// How long a container may stay without room. After the first upload, nodes may still be joining.
-const BLOCKED_MAX: Duration = Duration::from_millis(500);
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longer than an update takes to be rolled back.
-const STALL_MAX: Duration = Duration::from_secs(90);
+/// The container of a command.
+struct Target {
+    description: Description,
+    nodes: Nodes,
+    name: Name,
+}
 
 pub(super) fn run(folder: &Folder, run: &Run) -> anyhow::Result<()> {
-    let (name, file) = (&run.name()?, &run.file);
-    let description = &enter(folder)?;
-    let image = image::build(file, run.files.as_deref())?;
-    let nodes = &mut Nodes::find(description)?;
-    if run.is_dry_run {
-        let path = format!("/v1/containers/{name}?dry_run=true&image_bytes={}", image.len());
-        let body = run.specification(format!("{name}@sha256:{}", Digest::of(&image))).to_string();
-        return show_dry_run(&document(nodes.ask(&path, Some(&body))?)?, run.is_json);
-    }
-    let digest = upload(nodes, &image, name).with_context(|| match &run.files {
-        Some(files) => format!("{} with the files in {}", file.display(), files.display()),
-        None => file.display().to_string(),
+    // First, while the working directory is the user's.
+    let source = Source::find(&run.program)?;
+    let name = run.name.clone().or_else(|| source.name()).ok_or_else(|| {
+        UsageError(format!("'{}' cannot name a container; add --name NAME", run.program.display()))
     })?;
-    let body = run.specification(format!("{name}@{digest}")).to_string();
-    let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
-    let show = |state: &str, link: Option<String>, text: &str| {
-        let json = json!({ "name": name, "state": state, "link": link }).to_string();
-        let text = if run.is_json { json } else { format!("container '{name}' {text}") };
-        Ok(writeln!(stdout(), "{text}")?)
-    };
-    if run.replicas == Some(0) {
-        return show("stopped", None, "has no replicas");
+    if run.files.is_some() && matches!(source, Source::Uploaded(_)) {
+        return Err(UsageError("--files needs a program, not an uploaded image".into()).into());
     }
-    let (update, has_port) = (answer["revision"].as_u64(), !run.no_port);
-    if wait(nodes, name, update)? && has_port {
-        // The node that is suggested is one that knows an instance.
-        nodes.prefer_first();
-        wait_for_instance(nodes, name)?;
-    } else {
-        std::thread::sleep(WATCH_FOR);
+    let wanted = settings::parse(&run.specification(name.clone())).map_err(anyhow::Error::new);
+    wanted.and_then(|it| Target::find(folder, &name)?.run(run, &source, it)).map_err(name_options)
+}
+
+pub(super) fn restart(folder: &Folder, replica: &Replica, is_json: bool) -> anyhow::Result<()> {
+    let (Replica { name, number }, mut target) = (replica, Target::find(folder, &replica.name)?);
+    let (status, settings) = target.existing()?;
+    let mut rollout = Rollout::new(name, &settings.template, &target.restart(*number)?);
+    let replica = number.map(|number| format!("{name}/{number}"));
+    rollout.restarted = replica.and_then(|it| status.restarts(&it).map(|count| (it, count)));
+    target.conclude(rollout, is_json.then(|| json!({})))
+}
+
+pub(super) fn scale(folder: &Folder, name: &str, count: u16, is_json: bool) -> anyhow::Result<()> {
+    let mut target = Target::find(folder, name)?;
+    let (_, old) = target.existing()?;
+    let (mut new, body) = (old.clone(), json!({ "replicas": count }).to_string());
+    new.policy.replicas = count;
+    let answer = document(target.nodes.send(|port| {
+        let url = format!("http://127.0.0.1:{port}/v1/containers/{name}/scale");
+        client::status_and_text(client::agent(REPLY_TIMEOUT).post(url).send(&body))
+    })?)?;
+    let report = show_change(name, Some(&old), &new, is_json)?;
+    target.conclude(Rollout::new(name, &new.template, &answer), report)
+}
+
+/// Prints what changes, or returns the beginning of the JSON.
+fn show_change(
+    name: &str,
+    old: Option<&Specification>,
+    new: &Specification,
+    is_json: bool,
+) -> anyhow::Result<Option<Value>> {
+    let change = settings::change(name, old, new);
+    if let Some(change) = change.as_ref().filter(|_| old.is_some() && !is_json) {
+        write!(stdout(), "{change}")?;
     }
-    // It may have failed right after its start.
-    if !(wait(nodes, name, update)? && has_port) {
-        return show("started", None, &format!("has started\n\nTry: {}", logs_of(name)));
+    Ok(is_json.then(|| json!({ "changes": change.as_slice() })))
+}
+
+impl Target {
+    fn find(folder: &Folder, name: &str) -> anyhow::Result<Target> {
+        let (description, name) = (enter(folder)?, name.parse().map_err(anyhow::Error::msg)?);
+        Ok(Target { nodes: Nodes::find(&description)?, description, name })
     }
-    let Some(port) = nodes.mesh_port(description).filter(|_| speaks_http(nodes, name)) else {
-        return show("running", None, &format!("is running\n\nTry: {}", logs_of(name)));
-    };
-    // Not every program resolves the name in the link.
-    let (link, curl) = (link(name, port, "/"), format!("curl -H 'Host: {name}' 127.0.0.1:{port}/"));
-    show("running", Some(link.clone()), &format!("is running\n\nOpen: {link}\nTry: {curl}"))
+
+    fn fetch(&mut self) -> anyhow::Result<Option<(Status, Specification)>> {
+        let (nodes, name) = (&mut self.nodes, self.name.as_str());
+        let Some(status) = Status::fetch(nodes, name)? else { return Ok(None) };
+        Ok(settings::fetch(nodes, name)?.map(|settings| (status, settings)))
+    }
+
+    fn existing(&mut self) -> anyhow::Result<(Status, Specification)> {
+        let ps = script::on_this_cluster("ps");
+        self.fetch()?.with_context(|| format!("no container '{}'; see '{ps}'", self.name))
+    }
+
+    fn run(&mut self, run: &Run, source: &Source, mut wanted: Specification) -> anyhow::Result<()> {
+        let image = self.resolve(run, source, &mut wanted)?;
+        match &image {
+            Some(image) if run.is_dry_run => image.validate()?,
+            Some(image) => image.upload(&mut self.nodes, &self.name)?,
+            None => {}
+        }
+        let ((status, old), name) = (self.fetch()?.unzip(), &self.name.to_string());
+        let mut path = format!("/v1/containers/{name}?dry_run={}", run.is_dry_run);
+        let supposed = image.filter(|_| run.is_dry_run);
+        path.extend(supposed.map(|image| format!("&image_bytes={}", image.bytes.len())));
+        let body = settings::shortest(&wanted).to_string();
+        let mut answer = document(self.nodes.ask(&path, Some(&body))?)?;
+        let report = show_change(name, old.as_ref(), &wanted, run.is_json)?;
+        if run.is_dry_run {
+            answer["changes"] = report.unwrap_or_default()["changes"].take();
+            return show_dry_run(&answer, run.is_json);
+        }
+        let starts_nothing = answer["revision"].is_null() && wanted.policy.replicas > 0;
+        if starts_nothing && status.is_some_and(|before| before.has_finished()) {
+            answer = self.restart(None)?;
+        }
+        self.conclude(Rollout::new(name, &wanted.template, &answer), report)
+    }
+
+    /// Fills in the digest and the default resources. Returns the image if the cluster lacks it.
+    fn resolve(
+        &mut self,
+        run: &Run,
+        source: &Source,
+        wanted: &mut Specification,
+    ) -> anyhow::Result<Option<Image>> {
+        let catalog = Catalog::fetch(&self.description, &mut self.nodes)?;
+        let resources = &mut wanted.template.resources;
+        match source {
+            Source::New(origin) => {
+                let image = Image::build(origin, run.files.as_deref())?;
+                needs::derive(resources, run.given(), &mut |at| {
+                    Ok(needs::header_at(&image.bytes, at))
+                })?;
+                let (name, digest) = (Some(self.name.clone()), image.digest);
+                wanted.image = ImageReference::Pinned { name, digest };
+                Ok((!catalog.has(&self.name, digest)).then_some(image))
+            }
+            Source::Uploaded(image) => {
+                let entry = catalog.find(image).with_context(|| {
+                    format!(
+                        "no file or image '{image}'; see '{}'",
+                        script::on_this_cluster("images")
+                    )
+                })?;
+                needs::derive(resources, run.given(), &mut |at| entry.header_at(at))?;
+                wanted.image = catalog::pinned(image, entry.digest);
+                Ok(None)
+            }
+        }
+    }
+
+    /// It is sent once, to the node that has just answered, because a job must not run twice.
+    fn restart(&mut self, number: Option<u16>) -> anyhow::Result<Value> {
+        let mut path = format!("/v1/containers/{}/restart", self.name);
+        path.extend(number.map(|number| format!("?replica={number}")));
+        super::post_once(&self.nodes, &path, REPLY_TIMEOUT)
+    }
+
+    /// Waits, and prints the result: as JSON if there is a report to add it to.
+    fn conclude(&mut self, mut rollout: Rollout, report: Option<Value>) -> anyhow::Result<()> {
+        let (state, name) = (rollout.wait(&mut self.nodes)?, self.name.as_str());
+        let has_link = state == State::Running && speaks_http(&mut self.nodes, name);
+        let port = has_link.then(|| self.nodes.mesh_port(&self.description)).flatten();
+        if let Some(mut report) = report {
+            (report["name"], report["state"]) = (json!(name), json!(state));
+            report["link"] = json!(port.map(|port| link(name, port, "/")));
+            return Ok(writeln!(stdout(), "{report}")?);
+        }
+        let text = match (state, port) {
+            (State::Stopped, _) => "has no replicas".into(),
+            (State::Started, _) => format!("has started\n\nTry: {}", logs::command(name)),
+            (State::Running, None) => format!("is running\n\nTry: {}", logs::command(name)),
+            // Not every program resolves the name in the link.
+            (State::Running, Some(port)) => format!(
+                "is running\n\nOpen: {}\nTry: curl -H 'Host: {name}' 127.0.0.1:{port}/",
+                link(name, port, "/")
+            ),
+        };
+        Ok(writeln!(stdout(), "container '{name}' {text}")?)
+    }
 }
 
 /// It does, unless its service was given another protocol.
 fn speaks_http(nodes: &mut Nodes, name: &str) -> bool {
     let service = nodes.ask(&format!("/v1/mesh/services/{name}"), None);
     !matches!(service, Ok(Answer::Document(it)) if it["policy"]["protocol"] != "http")
-}
-
-/// Returns the digest of the image.
-fn upload(nodes: &mut Nodes, image: &[u8], name: &str) -> anyhow::Result<String> {
-    if image.len() > 1 << 20 {
-        eprintln!("uploading {} KiB", image.len() >> 10);
-    }
-    let url = |port| format!("http://127.0.0.1:{port}/v1/images/{name}");
-    let request =
-        |port| client::status_and_text(client::agent(REPLY_TIMEOUT).put(url(port)).send(image));
-    let answer = document(nodes.send(request)?)?;
-    Ok(answer["digest"].as_str().context("the node has named no digest")?.into())
-}
-
-/// Waits until all replicas have started, or the update to this revision is over. Returns whether any runs.
-fn wait(nodes: &mut Nodes, name: &str, update: Option<u64>) -> anyhow::Result<bool> {
-    let (mut progress, mut last_change) = (Progress::new(), (0, Duration::ZERO));
-    loop {
-        let status = document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?)?;
-        let container = &status["containers"][0];
-        let replicas = status["replicas"].as_array().into_iter().flatten();
-        let current: Vec<_> =
-            replicas.filter(|it| it["revision"] == container["revision"]).collect();
-        let count = |phases: &[&str]| {
-            current.iter().filter(|it| phases.iter().any(|phase| it["phase"] == *phase)).count()
-        };
-        let (running, wanted) =
-            (count(&["running", "healthy"]), container["wanted"].as_u64().unwrap_or(0) as usize);
-        let exits = || current.iter().filter_map(|it| it["last_exit"].as_str());
-        let problem = container["problem"].as_str().unwrap_or("it makes no progress");
-        if update.is_some_and(|revision| container["revision"] != revision) {
-            anyhow::bail!("{problem}");
-        }
-        let started = running + count(&["succeeded", "backing_off"]);
-        if container["condition"] != "updating" {
-            if let Some(exit) =
-                exits().find(|exit| !exit.ends_with("code 0")).filter(|_| running < wanted)
-            {
-                anyhow::bail!("the program has {exit}; see '{}'", logs_of(name));
-            }
-            if started >= wanted {
-                return Ok(running > 0 && exits().next().is_none());
-            }
-        }
-        if started != last_change.0 {
-            last_change = (started, progress.elapsed());
-        }
-        let stall = progress.elapsed() - last_change.1;
-        let is_pending = container["problem"].is_string() && current.len() < wanted;
-        let blockage =
-            if is_pending && stall >= BLOCKED_MAX { blockage(nodes, name)? } else { None };
-        // An update is rolled back in the end, unless room appears.
-        anyhow::ensure!(
-            stall < STALL_MAX && (blockage.is_none() || update.is_some()),
-            "{started} of {wanted} replicas have started: {problem}; the others wait (see '{}'){}",
-            script::on_this_cluster("ps"),
-            blockage.as_ref().map(|prospect| format!("\n{prospect}")).unwrap_or_default()
-        );
-        let cause = blockage.map(|_| format!(": {problem}")).unwrap_or_default();
-        progress.show(&format!("{started} of {wanted} replicas have started{cause}"));
-        pause(&progress);
-    }
-}
-
-/// What the next replica waits for, unless the scheduler is making room for it.
-fn blockage(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<String>> {
-    let report = document(nodes.ask(&format!("/v1/containers/{name}/explain"), None)?)?;
-    Ok(report["prospect"].as_str().filter(|_| report["blocked"] == true).map(String::from))
-}
-
-/// A replica gets requests once it has passed its check. One that never does shows in `ps`.
-fn wait_for_instance(nodes: &mut Nodes, name: &str) -> anyhow::Result<()> {
-    let progress = Progress::new();
-    while progress.elapsed() < HEALTH_TIMEOUT {
-        if let Answer::Document(health) = nodes.ask(&format!("/v1/mesh/health/{name}"), None)?
-            && health["instances"][0].is_object()
-        {
-            return Ok(());
-        }
-        pause(&progress);
-    }
-    eprintln!("no replica is healthy yet; see '{}'", logs_of(name));
-    Ok(())
-}
-
-/// Most waits are short, and long ones should not keep the nodes busy.
-fn pause(progress: &Progress) {
-    std::thread::sleep((progress.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
-}
-
-fn logs_of(name: &str) -> String {
-    script::on_this_cluster(&format!("logs {name}"))
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use base::Instant;
-use crypto::Digest;
 use launcher::arguments::absolute_file;
 use launcher::cluster::launch::Progress;
 use launcher::cluster::state::Description;
@@ -18,6 +17,7 @@ use ureq::http::Response;
 use wasi::Archive;
 use wasm::SnapshotError;
 
+use super::catalog::Entry;
 use super::{Replica, document, refusal};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -63,8 +63,9 @@ pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Res
     paused::check(node)?;
     let owner = Owner { agent: client::agent(REPLY_TIMEOUT), port: description.http_port(node) };
     let captured = owner.capture(name, number).with_context(|| format!("node {node}"))?;
-    let image =
-        owner.image(&captured.image).with_context(|| format!("the image on node {node}"))?;
+    let digest = oci::parse_digest(&captured.image).map_err(anyhow::Error::msg)?;
+    let copy = Entry { name: None, digest, ports: vec![owner.port] };
+    let image = copy.download().with_context(|| format!("the image on node {node}"))?;
     let file = Archive::new(&image, &captured.parts)?.encode();
     let archive = Archive::decode(&file)?;
     let is_verified = verify(&archive)?;
@@ -137,20 +138,6 @@ impl Owner {
             }
             response = self.request("POST", &format!("{path}&next={next}"))?;
         }
-    }
-
-    fn image(&self, digest: &str) -> anyhow::Result<Vec<u8>> {
-        let mut image = Vec::new();
-        for number in 0.. {
-            let response = self.request("GET", &format!("/v1/images/{digest}/blocks/{number}"))?;
-            if response.status() == 404 && number > 0 {
-                break;
-            }
-            image.extend_from_slice(content(&response)?);
-        }
-        let is_intact = format!("sha256:{}", Digest::of(&image)) == digest;
-        anyhow::ensure!(is_intact, "its copy is damaged; the node will find that, and replace it");
-        Ok(image)
     }
 }
 

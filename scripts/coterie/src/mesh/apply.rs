@@ -1,4 +1,4 @@
-//! `apply`: makes the configuration of the mesh agree with a file.
+//! `apply`: makes the containers and the mesh of a cluster agree with a file.
 
 use std::collections::BTreeMap;
 use std::io::{Write, stdout};
@@ -7,16 +7,18 @@ use std::path::PathBuf;
 use anyhow::Context;
 use launcher::arguments::timeout;
 use launcher::cluster::api::{Answer, Nodes};
+use launcher::cluster::containers::rows;
 use launcher::cluster::enter;
 use launcher::cluster::state::{Description, Folder};
 use launcher::script;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::changes::Changes;
 use super::manifest::Manifest;
 use super::services::Services;
 use super::{config, links, removals};
+use crate::changes::Changes;
+use crate::containers::application::{Inventory, Plan, TABLES};
 
 /// Further ports that are not allowed are only counted.
 const PORT_HINTS_MAX: usize = 5;
@@ -31,7 +33,7 @@ pub(crate) struct Apply {
     /// Only show the difference
     #[arg(long = "dry-run")]
     is_dry_run: bool,
-    /// Also delete what the file does not name
+    /// Also delete what the file does not name; containers, images and groups only if it has their table
     #[arg(long = "prune")]
     prunes: bool,
     /// Fail if removed instances may not stop after this time (default 10)
@@ -43,13 +45,66 @@ pub(crate) struct Apply {
 }
 
 impl Apply {
-    fn query(&self) -> &'static str {
-        match (self.is_dry_run, self.prunes) {
+    /// Sends the mesh's part of the file.
+    fn send(
+        &self,
+        nodes: &mut Nodes,
+        manifest: &Manifest,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Value> {
+        let query = match (is_dry_run, self.prunes) {
             (false, false) => "",
             (false, true) => "?prune=true",
             (true, false) => "?dry_run=true",
             (true, true) => "?dry_run=true&prune=true",
+        };
+        config::exchange(nodes, query, Some(&manifest.json)).map_err(|error| manifest.locate(error))
+    }
+
+    fn show(&self, answer: &Value) -> anyhow::Result<()> {
+        if !self.is_json {
+            write!(stdout(), "{}", changes_of(answer)?)?;
         }
+        Ok(())
+    }
+
+    /// Shows and makes the changes. Returns them in the form of a node's answer.
+    fn change(
+        &self,
+        description: &Description,
+        nodes: &mut Nodes,
+        manifest: &Manifest,
+    ) -> anyhow::Result<Value> {
+        let is_mesh_only = !TABLES.iter().any(|table| manifest.document.has(&[table]));
+        let mut answer = self.send(nodes, manifest, self.is_dry_run || !is_mesh_only)?;
+        if is_mesh_only {
+            return self.show(&answer).map(|()| answer);
+        }
+        let inventory = Inventory::fetch(description, nodes)?;
+        let plan = Plan::new(&manifest.document, &manifest.application, inventory, self.prunes)?;
+        plan.rehearse(nodes, self.is_dry_run)?;
+        let own = plan.changes.iter().map(|change| json!(change));
+        answer["changes"] = own.chain(rows(&answer, "changes").iter().cloned()).collect();
+        self.show(&answer)?;
+        if self.is_dry_run {
+            return Ok(answer);
+        }
+        plan.upload(nodes)?;
+        if !plan.changes.is_empty() {
+            add_backends(nodes, manifest)?;
+        }
+        plan.roll_out(nodes).map_err(|error| {
+            anyhow::anyhow!("{error:#}\nThe file is applied in part: no route has changed, and nothing is deleted")
+        })?;
+        let mut result = self.send(nodes, manifest, false)?;
+        if plan.prune(nodes)? {
+            // Their replicas have kept their services from being pruned.
+            result = self.send(nodes, manifest, false)?;
+        }
+        for key in ["changes", "more", "removed"] {
+            answer.get(key).into_iter().for_each(|shown| result[key] = shown.clone());
+        }
+        Ok(result)
     }
 
     /// An earlier run may have made the changes, and ended before its instances could stop.
@@ -78,18 +133,17 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
     );
     let description = enter(folder)?;
     let nodes = &mut Nodes::find(&description)?;
-    let mut answer = config::exchange(nodes, options.query(), Some(&manifest.json))
-        .map_err(|error| manifest.locate(error))?;
-    let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
+    let mut answer = options.change(&description, nodes, &manifest)?;
+    let changes = changes_of(&answer)?;
     if !options.is_json {
-        writeln!(stdout(), "{changes}{}", options.summary(&changes))?;
+        writeln!(stdout(), "{}", options.summary(&changes))?;
     }
     let mut links = BTreeMap::new();
     if let Some(services) = find_services(nodes, &manifest, &changes) {
         let warnings = services.warnings(&manifest);
         warnings.iter().for_each(|warning| eprintln!("warning: {}", warning.message));
         if let Some(port) = nodes.mesh_port(&description).filter(|_| !options.is_dry_run) {
-            links = links::of(&manifest.content, &services, port);
+            links = links::of(&manifest, &services, port);
         }
         (answer["warnings"], answer["links"]) = (json!(warnings), json!(links));
     }
@@ -111,6 +165,18 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn changes_of(answer: &Value) -> anyhow::Result<Changes> {
+    Changes::deserialize(answer).context("unexpected answer of the node")
+}
+
+/// Programs may need other services to start, whereas routes must wait for the programs.
+fn add_backends(nodes: &mut Nodes, manifest: &Manifest) -> anyhow::Result<()> {
+    let (routes, canaries) = Default::default();
+    let part = mesh::config::Manifest { routes, canaries, ..manifest.content.clone() };
+    // If it is only valid together with the rest, it is applied with that.
+    nodes.ask("/v1/mesh/config", Some(&part.to_json())).map(drop)
+}
+
 /// The file is applied by now, so a failure is not one of the command.
 fn find_services(nodes: &mut Nodes, manifest: &Manifest, changes: &Changes) -> Option<Services> {
     let mut get = |path: &str| match nodes.ask(path, None)? {
@@ -118,7 +184,7 @@ fn find_services(nodes: &mut Nodes, manifest: &Manifest, changes: &Changes) -> O
         Answer::NotFound(_) => Ok(Value::Null),
         Answer::Refused(text) => anyhow::bail!(text),
     };
-    let services = Services::after(&manifest.content, changes, &mut get);
+    let services = Services::after(manifest, changes, &mut get);
     services.inspect_err(|error| eprintln!("warning: the routes were not checked: {error:#}")).ok()
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh::config::{self, Match, Name, PathMatch, Rule};
+use mesh::config::{Match, Name, PathMatch, Rule};
 
+use super::manifest::Manifest;
 use super::services::Services;
 
 /// `port` is the mesh port of a node.
@@ -11,12 +12,13 @@ pub(crate) fn link(host: &str, port: u16, path: &str) -> String {
     format!("http://{}.localhost:{port}{path}", host.strip_suffix(".localhost").unwrap_or(host))
 }
 
-/// A link for each service and route table of a file that a browser can use.
+/// A link for each container, service and route table of a file that a browser can use.
 pub(super) fn of<'a>(
-    file: &'a config::Manifest,
+    manifest: &'a Manifest,
     services: &Services,
     port: u16,
 ) -> BTreeMap<&'a str, String> {
+    let file = &manifest.content;
     let path = |host: &Name| match file.routes.get(host) {
         _ if host.as_str().starts_with('*') => None,
         Some(table) => {
@@ -26,6 +28,7 @@ pub(super) fn of<'a>(
         None => services.serves_pages(host).then_some("/"),
     };
     let hosts = file.services.keys().chain(file.instances.keys()).chain(file.routes.keys());
+    let hosts = hosts.chain(manifest.application.containers.keys());
     hosts.filter_map(|host| Some((host.as_str(), link(host.as_str(), port, path(host)?)))).collect()
 }
 
@@ -77,9 +80,6 @@ mod tests {
             "http://shop.example.com.localhost:9102/",
             "http://web.localhost:9102/",
         ];
-        assert_eq!(
-            Vec::from_iter(super::of(&manifest.content, &services, 9_102).into_values()),
-            expected
-        );
+        assert_eq!(Vec::from_iter(super::of(&manifest, &services, 9_102).into_values()), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! The configuration of the mesh as a file, in TOML, YAML or JSON.
+//! A file for `apply`, in TOML, YAML or JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,10 +8,13 @@ use configfile::Document;
 use mesh::config::{self, Address};
 use serde_json::{Value, json};
 
+use crate::containers::application::{Application, TABLES};
+
 /// What a node accepts, as JSON without spaces.
 const JSON_MAX_BYTES: usize = 1 << 20;
 /// The tables of a file, in the order in which they are written.
-const SECTIONS: [&str; 5] = ["services", "instances", "routes", "canaries", "regions"];
+const SECTIONS: [&str; 8] =
+    ["images", "groups", "containers", "services", "instances", "routes", "canaries", "regions"];
 
 /// The syntax of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -26,10 +29,11 @@ pub(crate) enum Syntax {
 pub(super) struct Manifest {
     /// As it was written.
     pub(super) document: Document,
-    /// What it says, without defaults and units, for a node of any version.
+    /// What it says about the mesh, without defaults and units, for a node of any version.
     pub(super) json: String,
     /// The same in the types of the nodes, which find most mistakes while their lines are known.
     pub(super) content: config::Manifest,
+    pub(super) application: Application,
 }
 
 impl Manifest {
@@ -38,7 +42,10 @@ impl Manifest {
     /// # Errors
     /// If it cannot be read or is invalid: `FILE:LINE: REASON`.
     pub(super) fn read(path: &Path) -> anyhow::Result<Manifest> {
-        Manifest::new(Document::read(path)?)
+        // A pipe has no folder.
+        let folder = path.parent().filter(|_| path.is_file() && path != "/dev/stdin");
+        let folder = std::path::absolute(Path::new(".").join(folder.unwrap_or(Path::new(""))))?;
+        Manifest::new(Document::read(path)?, &folder)
     }
 
     #[cfg(test)]
@@ -46,17 +53,16 @@ impl Manifest {
         name: &str,
         mut source: impl std::io::Read,
     ) -> anyhow::Result<Manifest> {
-        Manifest::new(Document::read_from(name, &mut source)?)
+        Manifest::new(Document::read_from(name, &mut source)?, Path::new(""))
     }
 
-    fn new(document: Document) -> anyhow::Result<Manifest> {
-        let content: config::Manifest = document.parse(&[]).map_err(|mut error| {
-            error.problem = config::in_plain_words(&error.problem);
-            error
-        })?;
+    fn new(document: Document, folder: &Path) -> anyhow::Result<Manifest> {
+        let application = Application::read(&document, folder)?;
+        let content: config::Manifest =
+            document.without(&TABLES).parse(&[]).map_err(in_plain_words)?;
         let (name, json) = (document.name(), content.to_json());
         anyhow::ensure!(json.len() <= JSON_MAX_BYTES, "{name}: more than 1 MiB as JSON; split it");
-        Ok(Manifest { document, json, content })
+        Ok(Manifest { document, json, content, application })
     }
 
     /// Adds the name of the file to a node's refusal, and the line if that begins with a field.
@@ -86,6 +92,12 @@ impl Manifest {
         let found = self.content.services.iter().find(|(_, policy)| policy.port == Some(port));
         found.map(|(name, _)| name.as_str())
     }
+}
+
+/// The same error without the names of Rust's types.
+pub(crate) fn in_plain_words(mut error: configfile::Error) -> configfile::Error {
+    error.problem = config::in_plain_words(&error.problem);
+    error
 }
 
 /// The configuration that a node has sent, as the text of a file.

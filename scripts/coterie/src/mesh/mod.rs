@@ -1,7 +1,6 @@
 //! The commands for the service mesh.
 
 mod apply;
-mod changes;
 mod config;
 mod links;
 mod manifest;
@@ -10,22 +9,27 @@ mod services;
 
 use std::io::{Write, stdout};
 
+use anyhow::Context;
 use launcher::cluster::api::Nodes;
 use launcher::cluster::enter;
 use launcher::cluster::mesh::exposed;
 use launcher::cluster::state::Folder;
 
 use crate::command_line::{Output, Port, parse_name};
+use crate::containers::application::Inventory;
 pub(crate) use links::link;
 use manifest::Syntax;
+pub(crate) use manifest::in_plain_words;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Apply the services, instances, routes and canaries of a file, and show the difference
+    /// Apply the containers, images, groups and mesh settings of a file, and show the difference
     ///
-    /// Applies all or nothing, and waits until removed instances may stop.
+    /// Checks the whole file first. Waits until containers run, and until removed instances may stop.
     Apply(apply::Apply),
     /// Print the configuration as a file for 'apply'
+    ///
+    /// It includes the environment of containers, with any secrets.
     Get {
         /// toml, yaml or json
         #[arg(short, long, value_name = "SYNTAX", default_value = "toml")]
@@ -34,6 +38,9 @@ pub(crate) enum Command {
         /// The same as --output json
         #[arg(long)]
         json: bool,
+        /// Leave out containers, images and groups
+        #[arg(long)]
+        mesh: bool,
     },
     /// Let a port of the host lead to a TCP service, through any running node
     Expose {
@@ -55,13 +62,21 @@ impl Command {
             Self::Apply(options) => return apply::apply(&folder, &options),
             Self::Expose { service, host } => return exposed::expose(folder, &service, host.port),
             Self::Unexpose(Port { port }) => return exposed::unexpose(folder, port),
-            Self::Get { output, .. } => {
-                let nodes = &mut Nodes::find(&enter(&folder)?)?;
-                manifest::to_text(&config::exchange(nodes, "", None)?, output)?
-            }
+            Self::Get { output, mesh, .. } => manifest::to_text(&get(&folder, mesh)?, output)?,
             Self::Exposed(it) if it.is_json => format!("{}\n", exposed::to_json(&enter(&folder)?)),
             Self::Exposed(_) => exposed::to_table(&enter(&folder)?),
         };
         Ok(write!(stdout(), "{text}")?)
     }
+}
+
+fn get(folder: &Folder, is_mesh_only: bool) -> anyhow::Result<serde_json::Value> {
+    let description = enter(folder)?;
+    let nodes = &mut Nodes::find(&description)?;
+    let mut file = config::exchange(nodes, "", None)?;
+    if !is_mesh_only {
+        let inventory = Inventory::fetch(&description, nodes);
+        inventory.context("cannot read the containers, which --mesh leaves out")?.add_to(&mut file);
+    }
+    Ok(file)
 }

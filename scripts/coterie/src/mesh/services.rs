@@ -6,8 +6,8 @@ use mesh::config::{self, Labels, Name, Protocol, Rule};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::changes::Changes;
 use super::manifest::Manifest;
+use crate::changes::Changes;
 
 /// Gets a path of the API; null if there is no such thing.
 pub(super) type Get<'a> = &'a mut dyn FnMut(&str) -> anyhow::Result<Value>;
@@ -42,11 +42,11 @@ impl Services {
     /// Also for a dry run, and from a node that does not have the changes yet. It does not ask for the whole
     /// configuration, which can stall a node.
     pub(super) fn after(
-        file: &config::Manifest,
+        manifest: &Manifest,
         changes: &Changes,
         get: Get<'_>,
     ) -> anyhow::Result<Services> {
-        let mut all = Services::default();
+        let (mut all, file) = (Services::default(), &manifest.content);
         let listing = get("/v1/mesh/services")?;
         let mut listed = BTreeMap::from_iter(rows(&listing["services"], "name"));
         listed.retain(|name, _| !changes.deletes("service", name));
@@ -60,6 +60,9 @@ impl Services {
                 || listed.get(name).is_some_and(|row| row["instances"] != 0);
             all.local.insert(name.into(), is_http && has_instances);
         }
+        for (name, container) in &manifest.application.containers {
+            all.add_container(name.as_str(), &serde_json::json!(container.template.ports));
+        }
         let missing = all.missing(file);
         if !missing.is_empty() {
             all.add_containers(&missing, get)?;
@@ -72,15 +75,17 @@ impl Services {
     fn add_containers(&mut self, missing: &[Reference<'_>], get: Get<'_>) -> anyhow::Result<()> {
         for (name, _) in rows(&get("/v1/containers")?["containers"], "name") {
             if missing.iter().any(|it| it.service.starts_with(name)) {
-                let container = get(&format!("/v1/containers/{name}"))?;
-                for (index, port) in container["ports"].as_array().into_iter().flatten().enumerate()
-                {
-                    let service = if index == 0 { name.into() } else { format!("{name}-{port}") };
-                    self.local.entry(service).or_default();
-                }
+                self.add_container(name, &get(&format!("/v1/containers/{name}"))?["ports"]);
             }
         }
         Ok(())
+    }
+
+    fn add_container(&mut self, name: &str, ports: &Value) {
+        for (index, port) in ports.as_array().into_iter().flatten().enumerate() {
+            let service = if index == 0 { name.into() } else { format!("{name}-{port}") };
+            self.local.entry(service).or_default();
+        }
     }
 
     fn add_regions(
@@ -218,7 +223,7 @@ pub(super) mod tests {
             deleted.iter().map(|it| json!({ "action": "delete", "kind": it.0, "name": it.1 }));
         let changes =
             Changes::deserialize(json!({ "version": 1, "changes": Value::from_iter(changes) }));
-        let services = Services::after(&manifest.content, &changes.unwrap(), &mut get).unwrap();
+        let services = Services::after(&manifest, &changes.unwrap(), &mut get).unwrap();
         (manifest, services)
     }
 
@@ -242,6 +247,16 @@ pub(super) mod tests {
             missing(&[("service", "orders"), ("region", "west")]),
             ["orders", "app-82", "far"]
         );
+    }
+
+    #[test]
+    fn a_container_of_the_file_is_a_service() {
+        let yaml = |ports| {
+            format!(
+                "containers: {{ a: {{ image: a, ports: {ports} }} }}\nroutes: {{ a: {{ rules: [{{}}] }} }}"
+            )
+        };
+        assert_eq!(["[80]", "[]"].map(|ports| warnings(&yaml(ports), &[]).len()), [0, 1]);
     }
 
     #[test]

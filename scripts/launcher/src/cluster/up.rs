@@ -25,7 +25,7 @@ pub(super) use options::{
 pub(super) const NODES_MAX: u16 = 64;
 /// The number of nodes without `--nodes`.
 pub(super) const NODES_DEFAULT: u16 = 3;
-/// The size of a disk without `--disk-size`.
+/// The size of a disk without `--disk-size` and `--memory`.
 pub(super) const DISK_MIB_DEFAULT: u32 = 256;
 /// The size of the smallest disk.
 pub(super) const DISK_MIB_MIN: u32 = 16;
@@ -258,7 +258,9 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     let invalid = anyhow::Error::msg::<String>;
     let nodes = check_nodes(options.nodes.unwrap_or(NODES_DEFAULT)).map_err(invalid)?;
     let memory_mib = check_memory(options.memory_mib.unwrap_or(64)).map_err(invalid)?;
-    let disk_mib = check_disk(options.disk_mib.unwrap_or(DISK_MIB_DEFAULT)).map_err(invalid)?;
+    // Larger nodes run larger images, and an update needs room for two.
+    let disk_mib = options.disk_mib.unwrap_or(DISK_MIB_DEFAULT.max(2 * memory_mib));
+    let disk_mib = check_disk(disk_mib).map_err(invalid)?;
     let ring_size =
         check_ring_size(options.ring_size.unwrap_or(limits::RING_SIZE)).map_err(invalid)?;
     let net = options.net.unwrap_or(Net::Switch);

@@ -19,6 +19,7 @@ use crate::{file, interrupt, script};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(50);
+const WAIT_DEFAULT_S: u32 = 60;
 /// An error names at most this many replicas and images.
 const NAMED_MAX: usize = 10;
 
@@ -27,9 +28,10 @@ const NAMED_MAX: usize = 10;
 pub struct Drain {
     /// The number of the node
     node: String,
-    /// After this time, close its connections, and fail if replicas are left
-    #[arg(long = "wait", value_name = "SECONDS", default_value = "60", value_parser = amount(Unit::SECONDS))]
-    wait_s: u32,
+    /// After this time, close its connections, and fail if replicas are left (default: 60, after the jobs that
+    /// may not move have finished)
+    #[arg(long = "wait", value_name = "SECONDS", value_parser = amount(Unit::SECONDS))]
+    wait_s: Option<u32>,
     /// End the draining
     #[arg(long)]
     undo: bool,
@@ -45,7 +47,7 @@ pub struct Drain {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(in crate::cluster) struct DrainPolicy {
     /// How long to wait for replicas and connections to leave a node
-    #[arg(long = "wait", value_name = "SECONDS", default_value = "60", value_parser = amount(Unit::SECONDS))]
+    #[arg(long = "wait", value_name = "SECONDS", default_value_t = WAIT_DEFAULT_S, value_parser = amount(Unit::SECONDS))]
     wait_s: u32,
     /// Go on even if replicas or the last copy of an image are lost
     #[arg(long = "force")]
@@ -158,13 +160,15 @@ pub fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
     }
     interrupt::watch()?;
     let undo = target.command("drain", " --undo");
+    let (jobs_s, wait_s) = command.wait_s.map_or((u32::MAX, WAIT_DEFAULT_S), |wait_s| (0, wait_s));
     let mut status = target
-        .wait(command.wait_s, is_empty)
+        .wait(jobs_s, |status| job(status).is_none())
+        .and_then(|_| target.wait(wait_s, is_empty))
         .with_context(|| format!("node {node} may still be draining ('{undo}' ends that)"))?;
     let closed = status["connections"].as_u64().unwrap_or(0);
     if closed > 0 {
         document(target.ask("PUT", "?close=true")?)?;
-        eprintln!("closed {} after {} s", count(closed as usize, "connection"), command.wait_s);
+        eprintln!("closed {} after {wait_s} s", count(closed as usize, "connection"));
         status["connections"] = 0.into();
     }
     let left = leftovers(&status, false);
@@ -176,7 +180,7 @@ pub fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
         anyhow::bail!(
             "after {} s, node {node} still has:{left}\nIt goes on draining. Wait with '{}', make room with \
              '{}', or give up with '{undo}'",
-            command.wait_s,
+            wait_s,
             target.command("drain", ""),
             script::on_this_cluster("add")
         )
@@ -288,6 +292,11 @@ fn is_empty(status: &Value) -> bool {
     status["done"] == true
 }
 
+/// A replica that stays until its program ends.
+fn job(status: &Value) -> Option<&Value> {
+    rows(status, "replicas").iter().find(|replica| replica["finishing"] == true)
+}
+
 fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
@@ -302,7 +311,7 @@ fn summary(status: &Value) -> String {
         (connections as usize, "connection"),
     ];
     let counts: Vec<_> = counts.iter().filter(|it| it.0 > 0).map(|it| count(it.0, it.1)).collect();
-    let stuck = replicas.iter().find(|it| it["problem"].is_string());
+    let stuck = replicas.iter().find(|it| it["problem"].is_string()).or(job(status));
     let stuck = stuck.map(|it| format!(" ({})", sentence(it, "replica"))).unwrap_or_default();
     format!("waiting for {}{stuck}", counts.join(", "))
 }
@@ -355,6 +364,13 @@ mod tests {
             assert_eq!(is_restarted(response, false), has_none, "{response}");
             assert!(is_restarted(response, true), "{response}");
         }
+    }
+
+    #[test]
+    fn the_progress_names_a_job_that_is_left_to_finish() {
+        let job = json!({"replica": "b/1", "finishing": true, "progress": "runs until it ends"});
+        let status = json!({"replicas": [{"replica": "a/1", "finishing": false}, job]});
+        assert_eq!(summary(&status), "waiting for 2 replicas (b/1: runs until it ends)");
     }
 
     #[test]

@@ -29,8 +29,15 @@ pub fn show_dry_run(report: &Value, is_json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn rows<'a>(report: &'a Value, listing: &str) -> &'a [Value] {
+/// The rows of a listing in a report.
+pub fn rows<'a>(report: &'a Value, listing: &str) -> &'a [Value] {
     report[listing].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The problem of a row, with the node's advice.
+pub fn problem(row: &Value) -> Option<String> {
+    let advice = row["advice"].as_str().map(|it| format!("; {}", crate::script::from_node(it)));
+    Some(format!("{}{}", row["problem"].as_str()?, advice.unwrap_or_default()))
 }
 
 /// The subject of a row, and its problem.
@@ -39,7 +46,7 @@ fn sentence(row: &Value, subject: &str) -> String {
     format!(
         "{}: {}",
         text(subject).unwrap_or("?"),
-        text("problem").or(text("progress")).unwrap_or("not done yet")
+        problem(row).as_deref().or(text("progress")).unwrap_or("not done yet")
     )
 }
 
@@ -60,7 +67,7 @@ pub fn refusal(text: &str) -> anyhow::Error {
         return anyhow::Error::msg(crate::script::from_node(text.trim_end()));
     }
     anyhow::anyhow!(
-        "this cluster's image is too old to run containers; restart its nodes with the current one"
+        "this cluster's image is too old for that; restart its nodes with the current one"
     )
 }
 
@@ -68,7 +75,10 @@ pub fn refusal(text: &str) -> anyhow::Error {
 const TABLES: [(&str, &[&str]); 4] = [
     ("steps", &["replica", "action", "node"]),
     ("containers", &["name", "condition", "ready", "wanted", "revision", "problem"]),
-    ("replicas", &["replica", "node", "phase", "revision", "restarts", "last_exit"]),
+    (
+        "replicas",
+        &["replica", "node", "phase", "revision", "restarts", "last_exit", "last_exit_at"],
+    ),
     ("images", &["name", "size_bytes", "nodes", "digest"]),
 ];
 

@@ -45,7 +45,7 @@ pub struct Options {
     #[arg(long = "memory", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
     pub memory_mib: Option<u32>,
-    /// Disk of each node (default 256); a later 'up' can at least double it
+    /// Disk of each node (default: twice its memory, at least 256); a later 'up' can at least double it
     #[arg(long = "disk-size", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "disk-size", deserialize_with = "config::disk_mib")]
     pub disk_mib: Option<u32>,

@@ -1,0 +1,158 @@
+//! Carries out a plan. Each request may be repeated, so the next `apply` completes one that has failed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use launcher::cluster::api::{Answer, Nodes};
+use launcher::cluster::client;
+use launcher::cluster::containers::problem;
+use launcher::cluster::launch::Progress;
+use sched::Name;
+use sched::spec::ImageReference;
+use serde_json::{Value, json};
+
+use super::plan::replicas;
+use super::{Plan, mistake};
+use crate::containers::image::Image;
+use crate::containers::rollout::{self, DEADLINE_MAX, Rollout};
+use crate::containers::status::Status;
+use crate::containers::{REPLY_TIMEOUT, document, rows, settings};
+
+impl Plan<'_> {
+    /// The largest first, since the nodes are most likely to refuse that.
+    fn uploads(&self) -> Vec<(&Name, &Image)> {
+        let mut all = Vec::from_iter(self.images.iter().map(|(name, image)| (*name, image)));
+        all.sort_by_key(|(_, image)| Reverse(image.bytes.len()));
+        all
+    }
+
+    fn locate(&self, table: &str, name: &Name, error: &anyhow::Error) -> anyhow::Error {
+        mistake(self.document, &format!("{table}.{name}"), error)
+    }
+
+    /// Checks the programs, and lets a node try each container on its own.
+    pub(crate) fn rehearse(&self, nodes: &mut Nodes, is_dry_run: bool) -> anyhow::Result<()> {
+        // A node checks the first upload before anything has changed.
+        for (name, image) in self.uploads().into_iter().skip(usize::from(!is_dry_run)) {
+            image.validate().map_err(|error| self.locate("images", name, &error))?;
+        }
+        for (&name, container) in &self.containers {
+            let (mut trial, mut path) = (container.clone(), format!("{name}?dry_run=true"));
+            trial.template.constraints.groups.retain(|group| !self.groups.contains_key(group));
+            if let Some(Image { bytes, digest, .. }) = self.upload_for(&trial.image) {
+                trial.image = ImageReference::Pinned { name: Some(name.clone()), digest: *digest };
+                path += &format!("&image_bytes={}", bytes.len());
+            }
+            match put(nodes, "containers", &path, &settings::shortest(&trial)) {
+                Ok(forecast) if is_dry_run => {
+                    let problems = rows(&forecast, "problems").iter().filter_map(problem);
+                    problems.for_each(|problem| warn(name, &problem));
+                }
+                Err(error) if !depends_on_the_rest(&error.to_string()) => {
+                    return Err(self.locate("containers", name, &error));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn upload(&self, nodes: &mut Nodes) -> anyhow::Result<()> {
+        self.uploads().into_iter().try_for_each(|(name, image)| {
+            image.upload(nodes, name).map_err(|error| self.locate("images", name, &error))
+        })
+    }
+
+    /// Creates and updates groups and containers, and waits until those run.
+    pub(crate) fn roll_out(&self, nodes: &mut Nodes) -> anyhow::Result<()> {
+        // Groups may name each other.
+        let related = BTreeSet::from_iter(self.groups.values().flat_map(|group| group.related()));
+        let missing = related.into_iter().filter(|name| !self.cluster.groups.contains_key(*name));
+        let groups = self.groups.iter().map(|(name, group)| (*name, group.to_json()));
+        for (name, body) in missing.map(|name| (name, json!({}))).chain(groups) {
+            put(nodes, "groups", name.as_str(), &body)
+                .map_err(|it| self.locate("groups", name, &it))?;
+        }
+        let (mut rollouts, mut changed) =
+            (self.unfinished(nodes)?, Vec::from_iter(&self.containers));
+        // Those that shrink make room for the others.
+        changed.sort_by_key(|(name, new)| {
+            self.cluster.containers.get(**name).map(replicas) < Some(replicas(new))
+        });
+        for (name, container) in changed {
+            let answer = put(nodes, "containers", name.as_str(), &settings::shortest(container));
+            let answer = answer.map_err(|error| self.locate("containers", name, &error))?;
+            rollouts.push(Rollout::new(name.as_str(), &container.template, &answer));
+        }
+        rollout::wait_for_all(nodes, rollouts)
+    }
+
+    /// The updates that an earlier command has begun. Warns of unchanged containers that do not work.
+    fn unfinished(&self, nodes: &mut Nodes) -> anyhow::Result<Vec<Rollout>> {
+        let mut rollouts = Vec::new();
+        for name in self.file.containers.keys().filter(|name| !self.containers.contains_key(name)) {
+            let Some(status) = Status::fetch(nodes, name.as_str())? else { continue };
+            if status.is_updating() {
+                let template = &self.cluster.containers[name].template;
+                rollouts.push(Rollout::new(name.as_str(), template, status.container()));
+            } else if let Some((replica, exit)) = status.failure(false) {
+                warn(name, &format!("{replica} {exit}"));
+            } else if let Some(problem) = status.problem().filter(|_| status.lacks_nodes()) {
+                warn(name, &problem);
+            }
+        }
+        Ok(rollouts)
+    }
+
+    /// Deletes what the file does not name. Returns whether that includes containers, which are gone then.
+    pub(crate) fn prune(&self, nodes: &mut Nodes) -> anyhow::Result<bool> {
+        let of_kind = |kind| self.deletions.iter().filter(move |it| it.0 == kind).map(|it| &it.1);
+        for name in of_kind("group") {
+            put(nodes, "groups", name.as_str(), &json!({}))?;
+        }
+        for (kind, name) in &self.deletions {
+            let path = format!("/v1/{kind}s/{name}");
+            let result = until_drained(&mut || match nodes
+                .send(|port| client::call("DELETE", port, &path, REPLY_TIMEOUT))?
+            {
+                Answer::Refused(text) if text.contains("still refers") => Ok(Some(text)),
+                answer => document(answer).map(|_| None),
+            });
+            result.with_context(|| format!("{kind} '{name}' is not deleted"))?;
+        }
+        for name in of_kind("container") {
+            until_drained(&mut || {
+                let status = document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?);
+                let is_left = status.is_ok_and(|it| it["containers"][0]["condition"] == "deleting");
+                Ok(is_left.then(|| format!("container {name} finishes its connections")))
+            })?;
+        }
+        Ok(of_kind("container").next().is_some())
+    }
+}
+
+/// Nodes join with the first upload, and the replicas of the whole file have been counted.
+fn depends_on_the_rest(refusal: &str) -> bool {
+    refusal.starts_with("too few nodes have joined")
+        || refusal.contains(&format!("{} replicas", base::limits::SCHED_REPLICAS_MAX))
+}
+
+fn warn(name: &Name, problem: &str) {
+    eprintln!("warning: container '{name}': {problem}");
+}
+
+fn put(nodes: &mut Nodes, table: &str, name: &str, body: &Value) -> anyhow::Result<Value> {
+    document(nodes.ask(&format!("/v1/{table}/{name}"), Some(&body.to_string()))?)
+}
+
+/// Repeats a step for as long as it names something to wait for.
+fn until_drained(step: &mut dyn FnMut() -> anyhow::Result<Option<String>>) -> anyhow::Result<()> {
+    let mut progress = Progress::new();
+    while let Some(obstacle) = step()? {
+        anyhow::ensure!(progress.elapsed() < DEADLINE_MAX, "{obstacle}");
+        progress.show(&obstacle);
+        rollout::pause(&progress);
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! The images of a cluster: lists, uploads and reads them.
+
+use std::io::Read;
+use std::time::Duration;
+
+use anyhow::Context;
+use crypto::Digest;
+use launcher::cluster::api::Nodes;
+use launcher::cluster::launch::Progress;
+use launcher::cluster::state::Description;
+use launcher::cluster::{client, is_running};
+use sched::Name;
+use sched::spec::ImageReference;
+
+use super::{REPLY_TIMEOUT, document, needs, refusal, rows};
+
+const BLOCK_BYTES: usize = base::limits::SCHED_IMAGE_BLOCK_BYTES as usize;
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(15);
+/// For translating and copying it without KVM, on a busy host.
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(10);
+
+/// An image under one of its names.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) name: Option<Name>,
+    pub(super) digest: Digest,
+    /// The HTTP ports of the running nodes with a copy.
+    pub(super) ports: Vec<u16>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Catalog(pub(super) Vec<Entry>);
+
+impl Catalog {
+    pub(super) fn fetch(description: &Description, nodes: &mut Nodes) -> anyhow::Result<Catalog> {
+        let listing = document(nodes.ask("/v1/images", None)?)?;
+        let running = Vec::from_iter(description.node_numbers().filter(|node| is_running(*node)));
+        let entries = rows(&listing, "images").iter().filter_map(|row| {
+            let holders = row["nodes"].as_str()?.split(',').flat_map(str::parse);
+            let holders = holders.filter(|node| running.contains(node));
+            Some(Entry {
+                name: row["name"].as_str().and_then(|name| name.parse().ok()),
+                digest: oci::parse_digest(row["digest"].as_str()?).ok()?,
+                ports: holders.map(|node| description.http_port(node)).collect(),
+            })
+        });
+        Ok(Catalog(entries.collect()))
+    }
+
+    pub(super) fn named(&self, name: &Name) -> Option<&Entry> {
+        self.0.iter().find(|entry| entry.name.as_ref() == Some(name))
+    }
+
+    pub(super) fn find(&self, image: &ImageReference) -> Option<&Entry> {
+        match image {
+            ImageReference::Named { name } => self.named(name),
+            ImageReference::Pinned { digest, .. } => self.0.iter().find(|it| it.digest == *digest),
+        }
+    }
+
+    /// Whether an upload would add nothing.
+    pub(super) fn has(&self, name: &Name, digest: Digest) -> bool {
+        self.named(name).is_some_and(|entry| entry.digest == digest && !entry.ports.is_empty())
+    }
+}
+
+/// The same reference with a digest.
+pub(super) fn pinned(image: &ImageReference, digest: Digest) -> ImageReference {
+    match image.clone() {
+        ImageReference::Named { name } => ImageReference::Pinned { name: Some(name), digest },
+        ImageReference::Pinned { name, .. } => ImageReference::Pinned { name, digest },
+    }
+}
+
+impl Entry {
+    /// A block from any of the nodes; empty beyond the end.
+    fn block(&self, agent: &ureq::Agent, number: usize) -> anyhow::Result<Vec<u8>> {
+        let path = format!("/v1/images/sha256:{}/blocks/{number}", self.digest);
+        let mut failure = anyhow::anyhow!("no running node has a copy of the image");
+        for port in &self.ports {
+            failure = match client::exchange(agent, "GET", *port, &path) {
+                Ok(response) if response.status() == 200 => return Ok(response.into_body()),
+                Ok(response) if response.status() == 404 && number > 0 => return Ok(Vec::new()),
+                Ok(response) => refusal(&String::from_utf8_lossy(response.body())),
+                Err(error) => error,
+            };
+        }
+        Err(failure)
+    }
+
+    /// Like [`needs::header_at`].
+    pub(super) fn header_at(&self, offset: usize) -> anyhow::Result<Vec<u8>> {
+        let (agent, mut bytes) = (client::agent(BLOCK_TIMEOUT), Vec::new());
+        for number in offset / BLOCK_BYTES..=(offset + needs::HEADER_BYTES) / BLOCK_BYTES {
+            bytes.extend(self.block(&agent, number)?);
+        }
+        Ok(needs::header_at(&bytes, offset % BLOCK_BYTES))
+    }
+
+    pub(super) fn download(&self) -> anyhow::Result<Vec<u8>> {
+        let (agent, mut image) = (client::agent(BLOCK_TIMEOUT), Vec::new());
+        for number in 0..base::limits::BLOB_MAX_BYTES / BLOCK_BYTES {
+            match self.block(&agent, number)? {
+                block if block.is_empty() => break,
+                block => image.extend(block),
+            }
+        }
+        let is_intact = Digest::of(&image) == self.digest;
+        anyhow::ensure!(is_intact, "its copy is damaged; the node will find that, and replace it");
+        Ok(image)
+    }
+}
+
+/// The body of an upload, which shows its progress.
+struct Body<'a> {
+    rest: &'a [u8],
+    size_bytes: usize,
+    progress: Progress,
+}
+
+impl Read for Body<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let count = self.rest.read(buffer)?;
+        self.progress.show(&match tenths(self.size_bytes - self.rest.len(), self.size_bytes) {
+            10 => "all is sent; the nodes check and copy it".into(),
+            tenths => format!("{}% is sent", 10 * tenths),
+        });
+        Ok(count)
+    }
+}
+
+pub(super) fn tenths(part: usize, whole: usize) -> usize {
+    10 * part / whole.max(1)
+}
+
+/// Returns when enough nodes have a copy.
+pub(super) fn upload(nodes: &mut Nodes, name: &Name, image: &[u8]) -> anyhow::Result<()> {
+    let size_bytes = image.len();
+    if size_bytes > 1 << 20 {
+        eprintln!("uploading {} KiB as image '{name}'", size_bytes >> 10);
+    }
+    let agent = client::agent(REPLY_TIMEOUT + TIMEOUT_PER_MIB * (size_bytes >> 20) as u32);
+    let request = |port| {
+        let body = &mut Body { rest: image, size_bytes, progress: Progress::new() };
+        let request = agent.put(format!("http://127.0.0.1:{port}/v1/images/{name}"));
+        let request = request.header("Content-Length", size_bytes);
+        client::status_and_text(request.send(ureq::SendBody::from_reader(body)))
+    };
+    document(nodes.send(request)?)?["digest"].as_str().context("the node has named no digest")?;
+    Ok(())
+}

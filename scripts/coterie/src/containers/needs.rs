@@ -1,0 +1,112 @@
+//! The default memory and CPU of a program. They follow from the headers of its sections, so that few blocks
+//! of an uploaded image have to be read.
+
+use sched::ResourceRequirement;
+
+const MIB: u64 = 1 << 20;
+/// The code of a module follows at most a dozen standard sections, and a few custom ones.
+const SECTIONS_MAX: usize = 64;
+const CODE_SECTION: u8 = 10;
+/// The kind and the size of a section, and the start of its name.
+pub(super) const HEADER_BYTES: usize = 24;
+
+/// Returns [`HEADER_BYTES`] of a module from an offset on, or as many as there are.
+pub(super) type ReadAt<'a> = &'a mut dyn FnMut(usize) -> anyhow::Result<Vec<u8>>;
+
+/// Which resources the user has set.
+#[derive(Clone, Copy)]
+pub(super) struct Given {
+    pub(super) memory: bool,
+    pub(super) cpu: bool,
+}
+
+/// Raises the resources that are not given to what programs of this kind need.
+pub(super) fn derive(
+    resources: &mut ResourceRequirement,
+    given: Given,
+    read: ReadAt<'_>,
+) -> anyhow::Result<()> {
+    if given.memory && given.cpu {
+        return Ok(());
+    }
+    let (code_bytes, is_go) = examine(read)?;
+    let (memory_mib, cpu_millis) = match (code_bytes >> 10, is_go) {
+        // Its collector lets the heap reach 4 MiB, and each connection has stacks and buffers.
+        (..4_096, true) => (8, 250),
+        (_, true) => (16, 250),
+        (..384, _) => return Ok(()),
+        // A small interpreter, or a database with its cache.
+        (..2_048, _) => (4, 100),
+        (..4_096, _) => (8, 250),
+        // Python, Ruby or JavaScript.
+        _ => (64, 250),
+    };
+    if !given.memory {
+        resources.memory_bytes = memory_mib * MIB;
+    }
+    if !given.cpu {
+        resources.cpu_millis = cpu_millis;
+    }
+    Ok(())
+}
+
+/// The header at an offset of a module in memory.
+pub(super) fn header_at(module: &[u8], offset: usize) -> Vec<u8> {
+    module.iter().skip(offset).take(HEADER_BYTES).copied().collect()
+}
+
+/// The size of the code, and whether Go has built it. The node finds out if the module is malformed.
+fn examine(read: ReadAt<'_>) -> anyhow::Result<(usize, bool)> {
+    let (mut offset, mut is_go) = (8, false);
+    for _ in 0..SECTIONS_MAX {
+        let header = read(offset)?;
+        let Some(last) = header.iter().skip(1).take(5).position(|byte| *byte < 0x80) else { break };
+        let (digits, content) = header[1..].split_at(last + 1);
+        let size = digits.iter().rfold(0, |size, digit| size << 7 | usize::from(digit & 0x7f));
+        if header[0] == CODE_SECTION {
+            return Ok((size, is_go));
+        }
+        is_go |= header[0] == 0 && content.starts_with(b"\x0ago:buildid");
+        offset += 1 + digits.len() + size;
+    }
+    Ok((0, is_go))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn needs(module: &[u8], memory: bool) -> (u64, u64) {
+        let (mut resources, given) =
+            (ResourceRequirement::new(50, MIB, 1), Given { memory, cpu: false });
+        derive(&mut resources, given, &mut |offset| Ok(header_at(module, offset))).unwrap();
+        (resources.memory_bytes / MIB, resources.cpu_millis)
+    }
+
+    fn module(sections: &[u8], code_kib: u32) -> Vec<u8> {
+        let size = [0, 7, 14, 21].map(|shift| (code_kib << 10 >> shift) as u8 | 0x80);
+        [b"\0asm\x01\0\0\0", sections, &[CODE_SECTION], &size, &[0]].concat()
+    }
+
+    #[test]
+    fn the_size_of_the_code_and_the_compiler_decide() {
+        let memory = |code_kib| needs(&module(b"\x01\x01\0", code_kib), false).0;
+        assert_eq!([383, 384, 2_047, 2_048, 4_096, 100_000].map(memory), [1, 4, 4, 8, 64, 64]);
+        let go = |code_kib| module(b"\0\x8b\x80\x80\x80\0\x0ago:buildid", code_kib);
+        assert_eq!([1_541, 6_747].map(|size| needs(&go(size), false)), [(8, 250), (16, 250)]);
+        assert_eq!(needs(&go(1_541), true), (1, 250));
+    }
+
+    #[test]
+    fn any_bytes_take_few_reads() {
+        let mut prng = base::Prng::new(1);
+        for round in 0..5_000 {
+            let mut reads = 0;
+            let mut read = |_| {
+                reads += 1;
+                Ok((0..round % HEADER_BYTES).map(|_| prng.next_u64() as u8).collect())
+            };
+            assert!(examine(&mut read).is_ok() && reads <= SECTIONS_MAX);
+        }
+    }
+}

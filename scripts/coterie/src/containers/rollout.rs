@@ -1,0 +1,205 @@
+//! Waits until the replicas of containers have started, and says why if they do not.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use base::limits::SCHED_DURATION_MAX_MS;
+use launcher::cluster::api::Nodes;
+use launcher::cluster::launch::Progress;
+use launcher::script;
+use serde_json::Value;
+
+use super::status::Status;
+use super::{document, logs};
+
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A program without a listener has no other way to show that it works.
+const WATCH_FOR: Duration = Duration::from_millis(250);
+/// How long a container may stay without room. After the first upload, nodes may still be joining.
+const BLOCKED_MAX: Duration = Duration::from_millis(500);
+/// Long enough to fetch and translate the largest image without KVM.
+const STALL_MAX: Duration = Duration::from_secs(600);
+/// The nodes end updates and drains by themselves, at the latest after this time.
+pub(super) const DEADLINE_MAX: Duration = Duration::from_millis(SCHED_DURATION_MAX_MS as u64);
+
+/// How a container is doing once it has started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    /// It has no replicas.
+    Stopped,
+    /// It has ended, or does not serve.
+    Started,
+    /// It serves.
+    Running,
+}
+
+enum Step {
+    Done(State),
+    Waiting(String),
+}
+
+/// A change of one container that is under way.
+pub(super) struct Rollout {
+    pub(super) name: String,
+    /// That of its update.
+    revision: Option<u64>,
+    is_new: bool,
+    /// A replica that is to start again, and how often it had done so.
+    pub(super) restarted: Option<(String, u64)>,
+    /// How long it may take to listen, if it has a port.
+    listens_within: Option<Duration>,
+    /// The number of replicas that have started, and since when.
+    latest: (usize, Duration),
+    has_shown_log: bool,
+}
+
+impl Rollout {
+    /// `answer` is that of the node to the change.
+    pub(super) fn new(name: &str, template: &sched::spec::Template, answer: &Value) -> Rollout {
+        // Programs with more memory have a runtime that takes longer to start.
+        let seconds = (3 * (template.resources.memory_bytes >> 20)).clamp(3, 30);
+        Rollout {
+            name: name.into(),
+            revision: answer["revision"].as_u64(),
+            is_new: answer["result"] == "created",
+            restarted: None,
+            listens_within: (!template.ports.is_empty()).then(|| Duration::from_secs(seconds)),
+            latest: (0, Duration::ZERO),
+            has_shown_log: false,
+        }
+    }
+
+    pub(super) fn wait(&mut self, nodes: &mut Nodes) -> anyhow::Result<State> {
+        let mut progress = Progress::new();
+        loop {
+            match self.poll(nodes, progress.elapsed())? {
+                Step::Done(state) => return Ok(state),
+                Step::Waiting(text) => progress.show(&text),
+            }
+            pause(&progress);
+        }
+    }
+
+    fn poll(&mut self, nodes: &mut Nodes, now: Duration) -> anyhow::Result<Step> {
+        let status = Status::fetch(nodes, &self.name)?.context("the container was deleted")?;
+        let (started, wanted) = (status.started(), status.wanted());
+        if wanted == 0 {
+            return Ok(Step::Done(State::Stopped));
+        }
+        if let Some((replica, before)) = &self.restarted
+            && status.restarts(replica) == Some(*before)
+        {
+            anyhow::ensure!(now < DEADLINE_MAX + STALL_MAX, "{replica} has not stopped");
+            return Ok(Step::Waiting(format!("{replica} finishes its connections")));
+        }
+        self.check(nodes, &status)?;
+        if started != self.latest.0 {
+            self.latest = (started, now);
+        }
+        let stall = now - self.latest.1;
+        if started >= wanted && !status.is_updating() {
+            return self.watch(nodes, &status, stall);
+        }
+        let is_stuck = status.lacks_nodes() && stall >= BLOCKED_MAX;
+        let blockage = if is_stuck { blockage(nodes, &self.name)? } else { None };
+        let count = format!("{started} of {wanted} replicas have started");
+        let problem = status.problem().unwrap_or("it makes no progress".into());
+        let may_go_on = match status.is_updating() {
+            // It is rolled back in the end, unless room appears.
+            true => stall < DEADLINE_MAX + STALL_MAX,
+            false => stall < STALL_MAX && blockage.is_none(),
+        };
+        anyhow::ensure!(
+            may_go_on,
+            "{count}: {problem}; the others wait (see '{}'){}",
+            script::on_this_cluster("ps"),
+            blockage.map(|prospect| format!("\n{prospect}")).unwrap_or_default()
+        );
+        Ok(Step::Waiting(match blockage {
+            Some(_) => format!("{count}: {problem}"),
+            None => format!("{count}, {} ready", status.container()["ready"]),
+        }))
+    }
+
+    /// Fails if the update was given up, or a program has failed outside of one.
+    fn check(&mut self, nodes: &Nodes, status: &Status) -> anyhow::Result<()> {
+        let (container, name) = (status.container(), &self.name);
+        self.revision =
+            self.revision.or(container["revision"].as_u64().filter(|_| status.is_updating()));
+        let is_given_up = self.revision.is_some_and(|revision| container["revision"] != revision);
+        if is_given_up || status.is_updating() {
+            let failed = container["failed_replica"].as_str();
+            // The nodes try a few times, and only then is the result certain.
+            if let Some(replica) = failed.filter(|_| !self.has_shown_log) {
+                self.has_shown_log = logs::show_last_lines(nodes.latest(), replica, true);
+            }
+            let problem = status.problem().unwrap_or("another change has replaced it".into());
+            let see = failed.map(|_| format!("; see '{} --previous'", logs::command(name)));
+            anyhow::ensure!(!is_given_up, "{problem}{}", see.unwrap_or_default());
+        } else if let Some((replica, exit)) = status.failure(self.is_new) {
+            logs::show_last_lines(nodes.latest(), replica, false);
+            bail!("{replica} {exit}; see '{}'", logs::command(replica));
+        }
+        Ok(())
+    }
+
+    /// All replicas have started for this long, but may still fail.
+    fn watch(&self, nodes: &mut Nodes, status: &Status, age: Duration) -> anyhow::Result<Step> {
+        let limit = self.listens_within.filter(|_| status.keeps_running());
+        if limit.is_some() && has_instance(nodes, &self.name)? {
+            return Ok(Step::Done(State::Running));
+        } else if age < limit.unwrap_or(WATCH_FOR) {
+            let remark = limit.map_or("", |_| ", but none serves yet");
+            return Ok(Step::Waiting(format!("all replicas have started{remark}")));
+        } else if limit.is_some() {
+            eprintln!(
+                "no replica of '{}' serves yet; see '{}'",
+                self.name,
+                logs::command(&self.name)
+            );
+        }
+        Ok(Step::Done(State::Started))
+    }
+}
+
+/// Follows all to their end, so that none hides the failure of another.
+pub(super) fn wait_for_all(nodes: &mut Nodes, mut all: Vec<Rollout>) -> anyhow::Result<()> {
+    let (mut progress, mut failures) = (Progress::new(), Vec::new());
+    loop {
+        let mut first = None;
+        all.retain_mut(|rollout| {
+            let (step, name) = (rollout.poll(nodes, progress.elapsed()), &rollout.name);
+            match &step {
+                Ok(Step::Waiting(text)) => _ = first.get_or_insert(format!("{name}: {text}")),
+                Ok(Step::Done(_)) => {}
+                Err(error) => failures.push(format!("container '{name}': {error:#}")),
+            }
+            matches!(step, Ok(Step::Waiting(_)))
+        });
+        let Some(text) = first else { break };
+        progress.show(&text);
+        pause(&progress);
+    }
+    anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// What the next replica waits for, unless the scheduler is making room for it.
+fn blockage(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<String>> {
+    let report = document(nodes.ask(&format!("/v1/containers/{name}/explain"), None)?)?;
+    Ok(report["prospect"].as_str().filter(|_| report["blocked"] == true).map(String::from))
+}
+
+/// Asks the node that links will name.
+fn has_instance(nodes: &mut Nodes, name: &str) -> anyhow::Result<bool> {
+    nodes.prefer_first();
+    let health = document(nodes.ask(&format!("/v1/mesh/health/{name}"), None)?);
+    Ok(health.is_ok_and(|health| health["instances"][0].is_object()))
+}
+
+/// Most waits are short, and long ones should not keep the nodes busy.
+pub(super) fn pause(progress: &Progress) {
+    std::thread::sleep((progress.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+}

@@ -1,0 +1,98 @@
+//! The settings of a container as JSON: their shortest form, and the difference between two.
+
+use launcher::cluster::api::{Answer, Nodes};
+use sched::spec::Specification;
+use serde_json::{Value, json};
+
+use super::document;
+use crate::changes::Change;
+
+/// Those that a container has in the cluster.
+pub(super) fn fetch(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<Specification>> {
+    match nodes.ask(&format!("/v1/containers/{name}"), None)? {
+        Answer::NotFound(_) => Ok(None),
+        answer => parse(&document(answer)?).map(Some).map_err(|error| {
+            anyhow::anyhow!("container '{name}' needs a later version of this program: {error}")
+        }),
+    }
+}
+
+pub(super) fn parse(document: &Value) -> Result<Specification, sched::spec::SpecError> {
+    Specification::parse(document.to_string().as_bytes())
+}
+
+/// Without the defaults, so that it also suits nodes that do not know the latest settings. Memory and CPU
+/// stay, because their defaults depend on the program.
+pub(super) fn shortest(specification: &Specification) -> Value {
+    let mut document = specification.to_json();
+    // The default strategy depends on the groups.
+    let placement = json!({ "groups": document["placement"]["groups"] });
+    let defaults = parse(&json!({ "image": "a", "check": {}, "placement": placement }));
+    let mut defaults = defaults.map(|it| it.to_json()).unwrap_or_default();
+    (defaults["image"], defaults["placement"]["groups"]) = (Value::Null, json!([]));
+    for derived in ["memory_bytes", "cpu_millis"] {
+        defaults["resources"][derived].take();
+    }
+    remove_defaults(&mut document, &defaults);
+    if specification.template.check.is_some() && document["check"].is_null() {
+        document["check"] = json!({});
+    }
+    document
+}
+
+/// Also removes nulls, and the tables that are empty then. Returns whether anything is left.
+pub(super) fn remove_defaults(value: &mut Value, defaults: &Value) -> bool {
+    let Value::Object(fields) = value else { return !value.is_null() && value != defaults };
+    fields.retain(|key, field| remove_defaults(field, &defaults[key]));
+    !fields.is_empty()
+}
+
+/// `None` if they are the same. The values of the environment are hidden, since they may be secrets.
+pub(super) fn change(
+    name: &str,
+    old: Option<&Specification>,
+    new: &Specification,
+) -> Option<Change> {
+    // The name in front of a digest has no effect.
+    let without_name = |mut document: Value| {
+        document["image"] = json!(document["image"].as_str().and_then(|it| it.rsplit('@').next()));
+        document
+    };
+    let new = without_name(if old.is_some() { new.to_json() } else { shortest(new) });
+    let change = Change::between("container", name, old.map(|it| without_name(it.to_json())), &new);
+    change.map(|change| change.hiding("environment."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortest_form_has_all_that_is_no_default() {
+        for mut document in [
+            json!({}),
+            json!({ "check": {}, "environment": { "A": "" }, "replicas": 0 }),
+            json!({ "ports": [], "placement": { "strategy": "best_fit" } }),
+            json!({ "placement": { "groups": ["a"] }, "check": { "restart_after": 2 } }),
+            json!({ "placement": { "groups": ["a"], "strategy": "spread" } }),
+        ] {
+            document["image"] = "a".into();
+            document["resources"] = json!({ "cpu_millis": 50, "memory_bytes": 1 << 20 });
+            assert_eq!(shortest(&parse(&document).unwrap()), document);
+        }
+    }
+
+    #[test]
+    fn what_is_dropped_shows_but_no_secret() {
+        let environment = json!({ "A": "secret", "B": "secret", "C": "secret" });
+        let old =
+            parse(&json!({ "image": "a", "replicas": 3, "environment": environment })).unwrap();
+        let new =
+            parse(&json!({ "image": "a", "environment": { "B": "", "C": "secret" } })).unwrap();
+        let expected = "update container web\n    environment.A: (hidden) -> (none)\n    \
+            environment.B: (hidden) -> (hidden)\n    replicas: 3 -> 1\n";
+        assert_eq!(change("web", Some(&old), &new).unwrap().to_string(), expected);
+        assert!(!json!(change("web", None, &old).unwrap()).to_string().contains("secret"));
+        assert!(change("web", Some(&old), &old).is_none());
+    }
+}

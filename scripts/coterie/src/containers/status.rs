@@ -1,0 +1,121 @@
+//! What a node reports about one container.
+
+use launcher::cluster::api::{Answer, Nodes};
+use launcher::cluster::containers::problem;
+use serde_json::Value;
+
+use super::{document, rows};
+
+const SUCCESS: &str = "exited with code 0";
+/// How the reasons begin for which the program is to blame, and not its node or an operator.
+const FAILURES: [&str; 5] = ["exited", "trapped", "ran out", "could not", "failed"];
+
+pub(super) struct Status(Value);
+
+impl Status {
+    /// `None` if it does not exist, or is being deleted.
+    pub(super) fn fetch(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<Status>> {
+        let status = match nodes.ask(&format!("/v1/containers/{name}/status"), None)? {
+            Answer::NotFound(text) if text == "no such container" => return Ok(None),
+            answer => Status(document(answer)?),
+        };
+        Ok((status.container()["condition"] != "deleting").then_some(status))
+    }
+
+    pub(super) fn container(&self) -> &Value {
+        &self.0["containers"][0]
+    }
+
+    pub(super) fn wanted(&self) -> usize {
+        self.container()["wanted"].as_u64().unwrap_or(0) as usize
+    }
+
+    pub(super) fn is_updating(&self) -> bool {
+        self.container()["condition"] == "updating"
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        problem(self.container())
+    }
+
+    /// The replicas of its latest revision that are to stay.
+    fn current(&self) -> impl Iterator<Item = &Value> {
+        rows(&self.0, "replicas").iter().filter(|it| {
+            it["revision"] == self.container()["revision"] && !is_in(it, &["draining", "reserved"])
+        })
+    }
+
+    fn count(&self, phases: &[&str]) -> usize {
+        self.current().filter(|replica| is_in(replica, phases)).count()
+    }
+
+    pub(super) fn started(&self) -> usize {
+        self.count(&["running", "healthy", "succeeded", "backing_off"])
+    }
+
+    pub(super) fn lacks_nodes(&self) -> bool {
+        self.problem().is_some() && self.current().count() < self.wanted()
+    }
+
+    /// Whether it is a job whose replicas have all ended.
+    pub(super) fn has_finished(&self) -> bool {
+        !self.is_updating() && self.count(&["succeeded", "failed"]) >= self.wanted().max(1)
+    }
+
+    /// Whether a replica runs, and is not one that ends and starts again all the time.
+    pub(super) fn keeps_running(&self) -> bool {
+        self.current().any(|it| {
+            it["phase"] == "healthy" || it["phase"] == "running" && it["last_exit"] != SUCCESS
+        })
+    }
+
+    pub(super) fn restarts(&self, replica: &str) -> Option<u64> {
+        rows(&self.0, "replicas").iter().find(|it| it["replica"] == replica)?["restarts"].as_u64()
+    }
+
+    /// A replica whose program has failed, and how. If it runs again, that only counts in a new container.
+    pub(super) fn failure(&self, is_new: bool) -> Option<(&str, &str)> {
+        let suspects = self.current().filter(|it| is_new || is_in(it, &["failed", "backing_off"]));
+        suspects
+            .filter_map(|it| it["replica"].as_str().zip(it["last_exit"].as_str()))
+            .find(|(_, exit)| *exit != SUCCESS && FAILURES.iter().any(|it| exit.starts_with(it)))
+    }
+}
+
+fn is_in(replica: &Value, phases: &[&str]) -> bool {
+    phases.iter().any(|phase| replica["phase"] == *phase)
+}
+
+#[cfg(test)]
+mod tests {
+    use sched::state::Exit;
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(phase: &str, exit: Exit) -> Status {
+        Status(json!({
+            "containers": [{ "revision": 2, "wanted": 1 }],
+            "replicas": [
+                { "replica": "a/1", "revision": 1, "phase": "failed", "last_exit": "trapped" },
+                { "replica": "a/2", "revision": 2, "phase": phase, "last_exit": exit.to_string() },
+            ],
+        }))
+    }
+
+    #[test]
+    fn only_a_present_fault_of_the_program_is_a_failure() {
+        let code = |code| Exit::Code { code };
+        for exit in [code(10), Exit::Trap, Exit::OutOfMemory, Exit::FailedChecks, Exit::CannotStart]
+        {
+            assert_eq!(status("backing_off", exit).failure(false).unwrap().0, "a/2");
+            let has_failed = |is_new| status("running", exit).failure(is_new).is_some();
+            assert_eq!([false, true].map(has_failed), [false, true]);
+        }
+        for exit in [code(0), Exit::NodeLost, Exit::LeaseLapsed, Exit::Operator] {
+            assert_eq!(status("backing_off", exit).failure(true), None);
+        }
+        let has_finished = |phase| status(phase, code(0)).has_finished();
+        assert_eq!(["succeeded", "failed", "backing_off"].map(has_finished), [true, true, false]);
+    }
+}
