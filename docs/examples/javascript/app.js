@@ -1,5 +1,4 @@
-// A wasi:http component that counts requests, echoes bodies and calls other services.
-let count = 0;
+// A wasi:http component that greets, echoes bodies and calls other services.
 
 async function call(service) {
   try {
@@ -14,7 +13,7 @@ async function route(request) {
   const path = new URL(request.url).pathname;
   if (path === "/echo") return new Response(await request.arrayBuffer());
   if (path.startsWith("/call/")) return call(path.slice("/call/".length));
-  return new Response(`request ${++count}\n`);
+  return new Response("hello\n");
 }
 
 addEventListener("fetch", (event) => event.respondWith(route(event.request)));

@@ -54,7 +54,8 @@ fn check_text(file: &File, findings: &mut Vec<Finding>) {
     let mut report =
         |line: usize, advice: &str| findings.push(Finding::new(&file.path, line, advice));
     for (number, line) in file.lines() {
-        if line.contains('\t') {
+        // Go's formatter insists on them.
+        if line.contains('\t') && !file.path.ends_with(".go") {
             report(number, "a tab: use spaces");
         }
         if line.ends_with([' ', '\r']) {

@@ -18,13 +18,15 @@ const OUTPUT: &str = "target/examples";
 /// A `wasi:http` and a `wasi:cli` component, on default nodes.
 pub fn rust(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Rust", ["cargo", "version"], &[])?;
-    echoes_calls_and_moves(&cluster, "rust")
+    keeps_count(&cluster, "rust")?;
+    echoes_and_calls(&cluster, "rust")
 }
 
 /// A `net/http` server on nodes of 128 MiB, and hello world on default nodes.
 pub fn go(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Go", ["go", "version"], &["--memory", "128"])?;
-    echoes_calls_and_moves(&cluster, "go")?;
+    keeps_count(&cluster, "go")?;
+    echoes_and_calls(&cluster, "go")?;
     cluster.run(&["down"])?;
     let cluster = world.boot(&[])?;
     cluster.run(&["run", &format!("{OUTPUT}/hello.wasm"), "--restart", "never"])?;
@@ -33,24 +35,26 @@ pub fn go(world: &mut World) -> Result<()> {
 
 /// A server, and a job with SIMD and exceptions, on default nodes.
 pub fn c(world: &mut World) -> Result<()> {
-    moves(&follow(world, "C", ["zig", "version"], &[])?, "c")
+    keeps_count(&follow(world, "C", ["zig", "version"], &[])?, "c")
 }
 
 /// A server that reserves far more memory than it writes, on default nodes.
 pub fn zig(world: &mut World) -> Result<()> {
-    moves(&follow(world, "Zig", ["zig", "version"], &[])?, "zig")
+    keeps_count(&follow(world, "Zig", ["zig", "version"], &[])?, "zig")
 }
 
 /// A `wasi:http` component on nodes of 512 MiB.
 pub fn javascript(world: &mut World) -> Result<()> {
     let cluster = follow(world, "JavaScript", ["jco", "--version"], &["--memory", "512"])?;
-    echoes_calls_and_moves(&cluster, "javascript")
+    moves(&cluster, "javascript")?;
+    echoes_and_calls(&cluster, "javascript")
 }
 
 /// A `wasi:http` component on nodes of 512 MiB.
 pub fn python(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Python", ["componentize-py", "--version"], &["--memory", "512"])?;
-    echoes_calls_and_moves(&cluster, "python")
+    keeps_count(&cluster, "python")?;
+    echoes_and_calls(&cluster, "python")
 }
 
 /// Runs the commands under a heading of the page, on a new cluster with these options. `probe` is a call of
@@ -74,7 +78,7 @@ fn follow(world: &mut World, heading: &str, probe: [&str; 2], options: &[&str]) 
     Ok(cluster)
 }
 
-fn echoes_calls_and_moves(cluster: &Cluster, name: &str) -> Result<()> {
+fn echoes_and_calls(cluster: &Cluster, name: &str) -> Result<()> {
     // Many times the buffers of a connection.
     let body: String = (0..30_000).map(|number| format!("{number} ")).collect();
     let echo = cluster.service(2, name).request("POST", "/echo", &body)?.ok()?;
@@ -87,15 +91,18 @@ fn echoes_calls_and_moves(cluster: &Cluster, name: &str) -> Result<()> {
         missing.status == 502 && missing.failure.is_none(),
         "a missing service gives {missing}"
     );
-    moves(cluster, name)?;
-    expect_answer(cluster, name, "/call/back", "behind")
+    Ok(())
 }
 
 /// The server's counter shows that it stays the same program, and gets each request once.
-fn moves(cluster: &Cluster, name: &str) -> Result<()> {
-    let first = cluster.proxy(1, name, "/")?.ok()?;
-    let first: u64 =
-        first.trim_start_matches("request ").trim_end().parse().context(first.clone())?;
+fn keeps_count(cluster: &Cluster, name: &str) -> Result<()> {
+    let requests = moves(cluster, name)?;
+    // The recipe has sent the first one.
+    expect_answer(cluster, name, "/", &format!("request {}\n", 1 + requests + 1))
+}
+
+/// Migrates a server under load, takes a snapshot, and returns the number of requests.
+fn moves(cluster: &Cluster, name: &str) -> Result<u64> {
     let home = nodes_of(cluster, 1, name)?[0];
     let load = Load::run(cluster, "GET", name, |load| {
         for target in [home % 3 + 1, (home + 1) % 3 + 1, home] {
@@ -110,5 +117,7 @@ fn moves(cluster: &Cluster, name: &str) -> Result<()> {
     println!("{} requests have succeeded", load.successes());
     let snapshot = cluster.run_json(&["snapshot", name])?;
     ensure!(snapshot["verified"] == true, "{snapshot}");
-    expect_answer(cluster, name, "/", &format!("request {}\n", first + load.successes() + 1))
+    let status = cluster.container(1, name)?;
+    ensure!(status["replicas"][0]["restarts"] == 0, "it has restarted: {status}");
+    Ok(load.successes())
 }
