@@ -21,7 +21,7 @@ const BACKOFF_RESET: Duration = Duration::from_millis(SCHED_BACKOFF_RESET_MS);
 /// What a node tells about a program that it was asked to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// It runs. Without a health check, that makes it healthy, unless it [must listen](Container::must_listen).
+    /// It runs. Without a check, that makes it healthy, unless it [must listen](Container::must_listen).
     Started,
     /// It waits for connections. That is told after each start, and again after a migration.
     Listening,

@@ -21,8 +21,8 @@ use crate::{Name, NodeKey};
 pub struct Image {
     /// Its size.
     pub size_bytes: u32,
-    /// The memory for replicas that its translated code takes, once on each node that has any of them. It is 0
-    /// for code that fits the nodes' own budget.
+    /// The memory for replicas that its translated code takes, once on each node that has any of them. It is
+    /// 0 for code that fits the nodes' own budget.
     pub code_bytes: u32,
     /// Whether enough nodes have held it. Only then can containers use it.
     pub is_accepted: bool,

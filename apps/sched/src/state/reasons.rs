@@ -158,7 +158,10 @@ impl fmt::Display for Failure {
             Cause::Unplaced { pending } => pending.fmt(f),
             Cause::NotStarted => f.write_str("a replica was not started in time"),
             Cause::Ended { exit } => write!(f, "a replica {exit}"),
-            Cause::Unhealthy => f.write_str("a replica did not become healthy in time"), Cause::NotListening => f.write_str("a replica did not accept connections in time; if it is no server, remove its ports"),
+            Cause::Unhealthy => f.write_str("a replica did not become healthy in time"),
+            Cause::NotListening => f.write_str(
+                "a replica did not accept connections; if it is no server, remove its ports",
+            ),
         }
     }
 }

@@ -1,8 +1,12 @@
 //! The format of release 0.2.0, and its extensions.
 
+use base::LogIndex;
+use base::codec::Codec;
+use crypto::Hasher;
+
 use super::{Bench, name, put_image, specification};
 use crate::spec::{HealthCheck, WithoutMajority};
-use crate::state::{Command, SMALL_IMAGE_MAX_BYTES};
+use crate::state::{Capacities, Command, SMALL_IMAGE_MAX_BYTES, State, encode_outcome};
 
 #[test]
 fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
@@ -23,4 +27,20 @@ fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
         assert!(bench.state.is_extended() && Command::decode(&put.encode()).as_ref() == Ok(put));
         bench.state.check_invariants();
     }
+}
+
+/// The log is from a simulation with faults, migrations and updates. Release 0.2.0 has computed the digest.
+#[test]
+fn an_old_log_has_the_same_outcome_and_snapshot_after_each_entry() {
+    let log = Vec::<(u64, Vec<u8>)>::from_bytes(include_bytes!("log-0.2.0.bin")).unwrap();
+    let (mut state, mut hasher) = (State::new(Capacities::NODE), Hasher::new());
+    for (index, (clock_ms, command)) in (1..).zip(log) {
+        let outcome = state.apply(&command, LogIndex(index), clock_ms);
+        hasher.update(&encode_outcome(&outcome)).update(&state.save());
+        state.check_invariants();
+    }
+    assert_eq!(
+        hasher.finish().to_string(),
+        "e0cbddcd15ba3bc13018b29741af6ef5d8f917e187840c2da2e1898c4bb94128"
+    );
 }

@@ -161,6 +161,10 @@ impl World {
                 .count();
             let floor = self.floors.entry(name.clone()).or_default();
             *floor = healthy.max(*floor).min(container.policy.replicas.into());
+            // Until a server has become its stable revision, replicas that serve nobody count as much.
+            if !serves(container.stable) {
+                *floor = 0;
+            }
         }
         self.floors.retain(|name, _| state.containers().contains_key(name));
         self.check_availability();

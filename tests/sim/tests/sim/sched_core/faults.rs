@@ -18,6 +18,11 @@ impl World {
             self.prng.between(3_500, 9_000)
         };
         match self.prng.below(12) {
+            // What it has sent before a quick restart may still be on its way after that.
+            0 if self.is_noisy => {
+                self.crash(victim);
+                return self.recover_after(victim, millis % 200);
+            }
             0 => self.crash(victim),
             1 => self.pause(victim),
             2 => self.isolate(victim),
