@@ -153,6 +153,10 @@ counters! {
         RestoresInOpens,
         /// Programs whose final state was compared with that after a single slice.
         EndingsCompared,
+        /// Programs that were killed for failing their checks.
+        CheckKills,
+        /// Slices on a node without a lease.
+        SlicesWithoutLease,
         /// Replicas that went on writing under another owner.
         Takeovers,
         /// Containers that were created or changed, each after an upload.

@@ -6,6 +6,7 @@ mod health;
 mod isolation;
 mod limits;
 mod migration;
+mod restarts;
 mod scheduling;
 mod sharing;
 mod snapshots;
@@ -52,13 +53,18 @@ fn assemble(text: &str) -> Vec<u8> {
 
 /// Answers every request with this status and a word of two letters, which it also prints.
 fn server(status: u16, word: &str) -> Vec<u8> {
+    server_with(status, word, "", "")
+}
+
+/// The same, which executes `prepare` before it listens, and `work` before each answer.
+fn server_with(status: u16, word: &str, prepare: &str, work: &str) -> Vec<u8> {
     program(&format!(
         r#"(data (i32.const 100) "HTTP/1.1 {status} OK\r\n"
             "Connection: close\r\nContent-Length: 2\r\n\r\n{word}")
-        (func (export "_start") (local $fd i32) (loop $next
+        (func (export "_start") (local $fd i32) (local $count i32) {prepare} (loop $next
             (drop (call $accept (i32.const 3) (i32.const 0) (i32.const 12)))
             (local.set $fd (i32.load (i32.const 12)))
-            (drop (call $read (local.get $fd)))
+            (if (call $read (local.get $fd)) (then {work}))
             (call $write (local.get $fd) (i32.const 100) (i32.const 59))
             (call $write (i32.const 1) (i32.const 157) (i32.const 2))
             (drop (call $close (local.get $fd)))
@@ -279,13 +285,14 @@ fn invalid_images_are_rejected_with_the_reason_and_leave_nothing() {
 fn images_of_any_size_are_streamed_until_the_disk_is_full() {
     let mut world = World::with_containers();
     let valid = server(200, "v1");
-    for size in [PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 16 << 20] {
+    for size in [PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, (16 << 20) + 1] {
         let binary = padded(valid.clone(), size);
         let answer = succeed(&mut world, "PUT", &format!("/v1/images/a{size}"), &binary);
         assert!(answer.contains(&crypto::Digest::of(&binary).to_string()), "{answer}");
     }
     let free = get(&mut world, "/v1/schedule")["disk_free_bytes"].as_u64().unwrap() as usize;
-    assert_eq!(call(&mut world, "PUT", "/v1/images/b", &padded(valid.clone(), free + 1)).0, 507);
+    let (status, text) = call(&mut world, "PUT", "/v1/images/b", &padded(valid.clone(), free + 1));
+    assert!(status == 507 && text.contains("--disk-size"), "{status} {text}");
     let mut chunked = b"PUT /v1/images/web HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
     for chunk in padded(valid, 100_000).chunks(7_000).chain([&[][..]]) {
         chunked.extend([format!("{:x}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat());

@@ -30,6 +30,8 @@ pub(crate) struct World {
     now: Instant,
     /// Whether the frames of node 1 to other nodes are lost.
     pub(crate) is_mute: bool,
+    /// Whether those in both directions are.
+    pub(crate) is_cut_off: bool,
     /// Whether the disk of node 1 completes nothing.
     pub(crate) is_disk_stalled: bool,
 }
@@ -105,9 +107,18 @@ impl World {
         };
         let mut machine = HostStack::new(config, packets.clone(), 2, now);
         machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
-        let (disk, others, is_mute, is_disk_stalled) = Default::default();
-        let mut world =
-            World { node, disk, others, packets, machine, now, is_mute, is_disk_stalled };
+        let (disk, others, is_mute, is_cut_off, is_disk_stalled) = Default::default();
+        let mut world = World {
+            node,
+            disk,
+            others,
+            packets,
+            machine,
+            now,
+            is_mute,
+            is_cut_off,
+            is_disk_stalled,
+        };
         world.pass_ms(1_000);
         world
     }
@@ -150,7 +161,7 @@ impl World {
                     Output::Disk(request) => disk.requests.push_back(request),
                     Output::Transmit(_, frame)
                         if is_first
-                            && self.is_mute
+                            && (self.is_mute || self.is_cut_off)
                             && !frame.starts_with(&cluster_mac(id(2)).0) => {}
                     Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
                     _ => {}
@@ -173,7 +184,7 @@ impl World {
         let other = self.others.iter_mut().find(|(number, ..)| *number == to);
         match (to, other) {
             (_, Some((_, node, _))) => node.handle_frame(Nic::Cluster, frame, self.now),
-            (1, _) => self.node.handle_frame(Nic::Cluster, frame, self.now),
+            (1, _) if !self.is_cut_off => self.node.handle_frame(Nic::Cluster, frame, self.now),
             (2, _) => self.machine.handle_frame(frame, self.now),
             _ => {}
         }

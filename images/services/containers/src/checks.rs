@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::{Duration, Instant};
-use wasi::{Refusal, StreamId, Streams};
+use wasi::{Process, Refusal, StreamId, Streams};
 
 use super::runs::Assignment;
 
@@ -26,11 +26,23 @@ pub(super) struct Check {
     failures: u32,
     /// Whether the replica was taken out of the mesh for them.
     pub(super) is_withdrawn: bool,
+    /// Until then, a program that has never passed may take as long as it is busy starting.
+    pub(super) starting_until: Instant,
+    /// The fuel that the program had used, and the bytes that it had moved, when the check was last due.
+    seen: (u64, u64),
 }
 
 impl Check {
     pub(super) fn new(now: Instant) -> Check {
-        Check { stream: None, due: now, has_passed: false, failures: 0, is_withdrawn: false }
+        Check {
+            stream: None,
+            due: now,
+            has_passed: false,
+            failures: 0,
+            is_withdrawn: false,
+            starting_until: now,
+            seen: (0, 0),
+        }
     }
 
     pub(super) fn poll_timeout(&self, assignment: &Assignment) -> Option<Instant> {
@@ -42,9 +54,16 @@ impl Check {
         self.failures >= FAILURES_MAX
     }
 
+    /// The number of failures, if the program is to be restarted for them.
+    pub(super) fn fatal_failures(&self, assignment: &Assignment) -> Option<u32> {
+        let limit = assignment.revision.template.check.as_ref()?.restart_after?;
+        (self.failures >= limit.into()).then_some(self.failures)
+    }
+
     /// The program was paused for this long, which does not count against it.
     pub(super) fn postpone(&mut self, pause: Duration) {
         self.due += pause;
+        self.starting_until += pause;
     }
 
     /// Appends its state as of `now`, for a migration.
@@ -63,6 +82,7 @@ impl Check {
             has_passed: reader.bool()?,
             failures: reader.u32()?,
             is_withdrawn: reader.bool()?,
+            ..Check::new(now)
         })
     }
 
@@ -70,30 +90,35 @@ impl Check {
     pub(super) fn advance(
         &mut self,
         assignment: &Assignment,
-        streams: &mut Streams,
+        process: &mut Process,
+        has_connections: &dyn Fn() -> bool,
         now: Instant,
     ) -> Option<bool> {
         let settings = assignment.revision.template.check.as_ref()?;
-        let verdict = match &self.stream {
-            Some(_) => Some(self.receive(streams, now)?),
-            None if now < self.due => return None,
-            None => match (streams.connect(0), &settings.path) {
-                (Ok(stream), Some(path)) => {
-                    let host = &assignment.replica.container;
-                    let request =
-                        format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-                    streams.send(stream, request.as_bytes());
-                    self.stream = Some((stream, Vec::new()));
-                    self.due = now + Duration::from_millis(settings.timeout_ms.into());
-                    return None;
+        let (timeout, restarts) =
+            (Duration::from_millis(settings.timeout_ms.into()), settings.restart_after.is_some());
+        let has_traffic = now >= self.due && self.observe(process, timeout, now);
+        let streams = process.streams_mut();
+        let verdict = match (&self.stream, &settings.path) {
+            (Some(_), Some(_)) => Some(self.receive(streams, now)?),
+            // A simple server accepts nobody while it serves a client.
+            (Some(_), None) => Some(self.await_accept(streams, now)? || has_traffic || !restarts),
+            (None, _) if now < self.due => return None,
+            (None, path) => match streams.connect(0) {
+                Ok(stream) => {
+                    ask(streams, stream, path.as_deref(), &assignment.replica.container);
+                    (self.stream, self.due) = (Some((stream, Vec::new())), now + timeout);
+                    // Unless the check is to find a program that hangs, being connected is enough.
+                    self.has_passed |= path.is_none() && !restarts;
+                    return (path.is_none() && !restarts).then_some(true);
                 }
-                (Ok(stream), None) => {
-                    streams.close(stream);
-                    Some(true)
+                Err(Refusal::NotListening) => Some(false),
+                // A program that has as many clients as it may is neither, unless it lets them wait, or holds
+                // on to those that have left.
+                Err(Refusal::Full) => {
+                    let hangs = !has_traffic && (streams.has_backlog(0) || !has_connections());
+                    (restarts && hangs).then_some(false)
                 }
-                (Err(Refusal::NotListening), _) => Some(false),
-                // A program that has as many clients as it may is neither.
-                (Err(Refusal::Full), _) => None,
             },
         };
         self.has_passed |= verdict == Some(true);
@@ -101,8 +126,38 @@ impl Check {
             self.failures = if is_healthy { 0 } else { self.failures.saturating_add(1) };
         }
         let interval = Duration::from_millis(settings.interval_ms.into());
-        self.due = now + if self.has_passed { interval } else { interval.min(FIRST_INTERVAL) };
+        let hurries = !self.has_passed && !restarts;
+        self.due = now + if hurries { interval.min(FIRST_INTERVAL) } else { interval };
         verdict
+    }
+
+    /// Gives a program that is starting more time. Returns whether it has moved bytes since the last call.
+    fn observe(&mut self, process: &Process, timeout: Duration, now: Instant) -> bool {
+        let usage = process.usage();
+        let (fuel, bytes) =
+            core::mem::replace(&mut self.seen, (usage.fuel, usage.bytes_in + usage.bytes_out));
+        let is_unanswered = self.stream.as_ref().is_some_and(|(_, start)| start.len() < STATUS_END);
+        let is_starting = !self.has_passed && (!process.has_listened() || usage.fuel > fuel);
+        if is_unanswered && is_starting && now < self.starting_until {
+            self.due = now + timeout;
+        }
+        self.seen.1 > bytes
+    }
+
+    /// Whether the program has accepted the connection in time, once that is known.
+    fn await_accept(&mut self, streams: &mut Streams, now: Instant) -> Option<bool> {
+        let (stream, _) = *self.stream.as_ref()?;
+        let is_accepted = !streams.is_in_backlog(stream);
+        // Output that nobody takes would keep the stream for ever.
+        streams.receive(stream, &mut <[u8]>::len);
+        if !streams.is_finished(stream) {
+            if now < self.due {
+                return None;
+            }
+            streams.abort(stream);
+        }
+        self.stream = None;
+        Some(is_accepted)
     }
 
     /// Reads the whole response, because simple programs take a reset for a fatal error.
@@ -132,4 +187,11 @@ impl Check {
         }
         Some(start.starts_with(b"HTTP/1.") && matches!(start.get(9), Some(b'2' | b'3')))
     }
+}
+
+/// Sends the request of a check. Without a path there is none.
+fn ask(streams: &mut Streams, stream: StreamId, path: Option<&str>, host: &sched::Name) {
+    let Some(path) = path else { return streams.close(stream) };
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+    streams.send(stream, request.as_bytes());
 }

@@ -4,6 +4,8 @@
 //! - A write to `/kv` goes through the log with its epoch, which is checked when the write is applied.
 //! - A read of `/kv` and a new stream to a service wait for a linearizable read that shows the epoch.
 //! - The client ends of [tunnels](super::tunnels) drop what an old epoch sends.
+//!
+//! A replica that keeps running without a majority is kept only from the store.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -118,9 +120,10 @@ impl Containers {
         let Some(run) = self.runs.touch(access.run) else { return };
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         let outcome = match outcome {
-            Outcome::Executed(_) if is_owner => outcome,
+            Outcome::Executed(_) if is_owner || run.assignment.keeps_running() => outcome,
             Outcome::Failed(_) => outcome,
             _ if is_owner => Outcome::Failed(DENIED),
+            _ if run.assignment.keeps_running() => Outcome::Failed(keys::NO_LEASE),
             // It is about to be stopped, and must not act on what it would learn.
             _ => return,
         };
@@ -141,8 +144,7 @@ impl Containers {
         let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         if is_owner && *outcome == Outcome::Readable {
-            let parent = self.tunnels.program_ends.spans.context_of((run.assignment.epoch, stream));
-            self.tunnels.calls.open(run.assignment.epoch, stream, service, parent);
+            self.tunnels.call((run.assignment.epoch, stream), service);
         } else {
             run.process.streams_mut().abort(stream);
         }

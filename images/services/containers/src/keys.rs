@@ -8,11 +8,15 @@ use base::limits::WASI_LISTED_KEYS_MAX;
 use bytes::Bytes;
 use kv::Reply;
 use kv::command::Command;
-use service::{ErrorCode, Outcome};
+use service::{ErrorCode, Outcome, ServiceError};
 use wasi::{Operation, Process};
 
 /// `COUNT` is only a hint, so a page needs room for more.
 const SCAN_COUNT: usize = WASI_LISTED_KEYS_MAX / 4;
+
+/// Unlike after a timeout, it is certain that the store has not changed.
+pub(super) const NO_LEASE: ServiceError =
+    ServiceError::new(ErrorCode::Unavailable, "this node has no lease");
 
 /// The name of the command.
 pub(super) fn name_of(operation: Operation) -> &'static str {
@@ -64,6 +68,7 @@ pub(super) fn answer(
             _ => wasi::Reply::Unknown,
         },
         (Outcome::Executed(_), _) => wasi::Reply::Done,
+        (Outcome::Failed(error), _) if *error == NO_LEASE => wasi::Reply::Unavailable,
         (Outcome::Failed(error), _) => match error.code() {
             ErrorCode::Full | ErrorCode::OutOfMemory => wasi::Reply::Full,
             ErrorCode::Invalid => wasi::Reply::Denied,

@@ -195,7 +195,7 @@ impl Containers {
         self.follow_drain(now);
         self.endings.follow(self.scheduler.state());
         let state = self.scheduler.state();
-        self.logs.prune(state, self.id.into());
+        self.logs.prune(state, self.id.into(), &self.runs);
         self.tunnels.handle_state(&self.scheduler, now);
         // While it has its allocation, a replica that starts again finds its program.
         let host = state.room().host(self.id.into());

@@ -6,6 +6,7 @@ use alloc::string::String;
 use base::{Duration, Instant, NodeId};
 use crypto::{Digest, Hasher};
 use log::Level;
+use sched::state::Exit;
 use sched::{Epoch, Event, Output};
 use service::{Effect, ErrorCode, Outcome};
 
@@ -31,9 +32,9 @@ impl Containers {
                 self.outbox.propose(Awaited::Scheduler(ticket), command)
             }
             Output::Read { ticket } => self.outbox.ask(Awaited::Scheduler(ticket), Effect::Read),
-            Output::Start { replica, epoch, origin, revision } => self
-                .assignments
-                .push_back(Assignment { replica, epoch, origin, revision, source: None }),
+            Output::Start { replica, epoch, origin, revision } => {
+                self.assign(Assignment { replica, epoch, origin, revision, source: None })
+            }
             Output::Receive { replica, epoch, origin, revision, from } => {
                 let source = NodeId::new(from.0);
                 self.assignments.extend(source.map(|_| Assignment {
@@ -55,19 +56,53 @@ impl Containers {
                 }
             }
             Output::Drain { epoch, .. } => self.drain(epoch, now),
-            Output::Stop { epoch, .. } => {
-                self.assignments.retain(|assignment| assignment.epoch != epoch);
-                self.forget_arrival(epoch);
-                // Its program may be unused now.
-                self.is_state_changed = true;
-                self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
-            }
+            Output::Stop { epoch, reason, .. } => self.stop(epoch, reason, now),
             Output::FetchImage { digest, size_bytes, from } => match NodeId::new(from.0) {
                 Some(from) => self.blobs.fetch(digest, size_bytes, from, now),
                 None => self.scheduler.handle_image(digest, false, now),
             },
             Output::DeleteImage { digest } => self.blobs.store.remove(&digest),
         }
+    }
+
+    fn assign(&mut self, assignment: Assignment) {
+        // The reason is in the log of its predecessor, if that still exists.
+        let exit = self.scheduler.state().replica(&assignment.replica).and_then(|it| it.last_exit);
+        if let Some(exit) = exit.filter(|_| !self.logs.has(assignment.origin)) {
+            let text = format!("starts again: it {exit}");
+            self.logs.report(&assignment, Level::Info, &text, &mut self.outbox);
+        }
+        self.assignments.push_back(assignment);
+    }
+
+    fn stop(&mut self, epoch: Epoch, reason: Option<Exit>, now: Instant) {
+        let run = self.runs.touch_epoch(epoch).map(|run| {
+            self.logs.take_output(run);
+            &run.assignment
+        });
+        let assignment = run.or(self.assignments.iter().find(|it| it.epoch == epoch));
+        if let Some((assignment, exit)) = assignment.zip(reason) {
+            let (level, advice) = match exit {
+                Exit::Operator => (Level::Info, ""),
+                _ if assignment.keeps_running() => (Level::Warn, ""),
+                _ => (Level::Warn, ", as no majority was in reach (see --without-majority)"),
+            };
+            let text = format!("stopped: it {exit}{advice}");
+            self.logs.report(assignment, level, &text, &mut self.outbox);
+        }
+        self.assignments.retain(|assignment| assignment.epoch != epoch);
+        self.forget_arrival(epoch);
+        self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
+        // Its program may be unused now.
+        self.is_state_changed = true;
+    }
+
+    /// A program has as long for its first check as an update would wait for it.
+    pub(super) fn allow_for_start(&mut self, epoch: Epoch, now: Instant) {
+        let Some(run) = self.runs.touch_epoch(epoch) else { return };
+        let container = self.scheduler.state().containers().get(&run.assignment.replica.container);
+        let deadline_ms = container.map_or(0, |it| it.policy.deadline_ms);
+        run.check.starting_until = now + Duration::from_millis(deadline_ms.into());
     }
 
     /// Whether [`Containers::start_next`] would make progress.
@@ -106,7 +141,7 @@ impl Containers {
         match self.runs.start(assignment.clone(), program, seed, unix_nanos, now) {
             Ok(()) => {
                 self.scheduler.handle_event(epoch, Event::Started, now);
-                self.scheduler.handle_event(epoch, Event::Listening, now);
+                self.allow_for_start(epoch, now);
             }
             Err(reason) => self.fail_to_start(&assignment, &reason, now),
         }
@@ -139,38 +174,47 @@ impl Containers {
         if assignment.source.is_some() {
             return self.reject(&assignment.replica, assignment.epoch, reason, now);
         }
-        self.logs.log(assignment.origin, &format!("cannot start: {reason}"));
-        self.scheduler.handle_event(assignment.epoch, Event::Trapped, now);
+        self.logs.report(
+            assignment,
+            Level::Warn,
+            &format!("cannot start: {reason}"),
+            &mut self.outbox,
+        );
+        self.scheduler.handle_event(assignment.epoch, Event::Failed(Exit::CannotStart), now);
     }
 
     /// Takes the outputs of the next program to which something has happened. Returns whether there was one.
     pub(super) fn settle_next(&mut self, now: Instant) -> bool {
+        self.runs.follow_lease(self.scheduler.has_lease(now), now);
         let Some((id, run)) = self.runs.poll_touched() else { return false };
-        let Assignment { epoch, origin, .. } = run.assignment;
+        let epoch = run.assignment.epoch;
         if run.is_frozen {
             self.runs.schedule(id);
             return true;
         }
-        if run.paused_at.is_none()
+        if !run.is_listening && run.process.has_listened() {
+            run.is_listening = true;
+            self.scheduler.handle_event(epoch, Event::Listening, now);
+        }
+        let has_connections = || self.tunnels.program_ends.has_output_of(epoch);
+        if run.may_execute()
             && let Some(is_healthy) =
-                run.check.advance(&run.assignment, run.process.streams_mut(), now)
+                run.check.advance(&run.assignment, &mut run.process, &has_connections, now)
         {
             let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
             self.scheduler.handle_event(epoch, event, now);
             self.instances.follow_check(run, &mut self.outbox, now);
         }
-        while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
-            self.logs.append(origin, offset - run.logged, bytes);
-            run.logged = offset + bytes.len() as u64;
-        }
+        self.logs.take_output(run);
         self.take_outputs(id, now);
         #[cfg(feature = "slicing")]
         self.disturb(id, now);
         let Some(run) = self.runs.get_mut(id) else { return true };
         if let Some((event, text)) = run.poll_end() {
-            self.logs.log(origin, &text);
+            let level = if event == Event::Exited(0) { Level::Info } else { Level::Warn };
+            self.logs.report(&run.assignment, level, &text, &mut self.outbox);
             self.instances.remove(run, Awaited::Nothing, &mut self.outbox);
-            // A program that is over its memory must give it up at once.
+            // A program that is killed must give up its memory at once.
             let is_alive =
                 matches!(run.process.status(), wasi::Status::Runnable | wasi::Status::Waiting);
             run.ending = Some((event, if is_alive { now } else { now + LINGER }));
@@ -259,6 +303,7 @@ impl Containers {
     pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
         let Containers { runs, tunnels, fences, outbox, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
+        let keeps_running = run.assignment.keeps_running();
         let (process, owner) = (&mut run.process, (self.id.into(), run.assignment.epoch));
         while let Some(output) = process.poll_output() {
             match output {
@@ -266,7 +311,11 @@ impl Containers {
                     Ok(service) => {
                         let cause = process.streams().cause(stream);
                         tunnels.program_ends.trace_opening((owner.1, stream), &service, cause, now);
-                        fences.open(id, stream, service, outbox);
+                        if keeps_running {
+                            tunnels.call((owner.1, stream), service);
+                        } else {
+                            fences.open(id, stream, service, outbox);
+                        }
                     }
                     Err(_) => process.streams_mut().abort(stream),
                 },
@@ -280,7 +329,12 @@ impl Containers {
                 }
                 wasi::Output::Store { ticket, request } => {
                     let access = Access { run: id, ticket, operation: request.operation };
-                    if let Some(outcome) = fences.access(access, request, owner, outbox) {
+                    let refusal = if keeps_running && !self.scheduler.has_lease(now) {
+                        Some(Outcome::Failed(keys::NO_LEASE))
+                    } else {
+                        fences.access(access, request, owner, outbox)
+                    };
+                    if let Some(outcome) = refusal {
                         keys::answer(process, ticket, access.operation, &outcome, now);
                     } else {
                         let cause = process.streams().served();

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 
 use base::limits::{
     CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
-    WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
+    WASI_FILES_MAX_BYTES, WASI_INODES_MAX, WASI_STREAMS_DEFAULT,
 };
 use sched::ResourceRequirement;
 use wasi::{Rate, StartError};
@@ -22,6 +22,8 @@ const ELEMENTS_MAX: u64 = 1 << 18;
 /// chunks take half of the memory, before anybody can check that.
 const RESERVED_FACTOR: u64 = 256;
 const RESERVED_MIN_BYTES: u64 = 32 << 20;
+/// A program may create a file for each KiB of its memory, and at least so many.
+const INODES_MIN: usize = 256;
 
 pub(super) const RAISE_MEMORY: &str = "raise --memory (resources.memory_bytes)";
 
@@ -76,6 +78,7 @@ pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
             .clamp(1, WASI_STREAMS_DEFAULT),
         stream_buffer_bytes: CONTAINER_STREAM_BUFFER_BYTES,
         file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
+        inodes: (memory as usize / 1_024).clamp(INODES_MIN, WASI_INODES_MAX),
         log_bytes: CONTAINER_LOG_BYTES,
         ..wasi::Limits::default()
     }

@@ -12,10 +12,14 @@ use alloc::vec::Vec;
 use base::LiteMap;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::CONTAINER_LOG_BYTES;
+use log::Level;
 use net::http;
 use sched::state::State;
 use sched::{Epoch, NodeKey};
-use service::{RequestId, Response};
+use service::{Effect, RequestId, Response};
+
+use super::outbox::Outbox;
+use super::runs::{Assignment, RunningReplica, RunningReplicas};
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -55,8 +59,33 @@ impl Logs {
         self.logs.is_empty()
     }
 
+    pub(super) fn has(&self, epoch: Epoch) -> bool {
+        self.logs.contains_key(&epoch)
+    }
+
+    /// Appends what a program has printed since the last call.
+    pub(super) fn take_output(&mut self, run: &mut RunningReplica) {
+        while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
+            self.append(run.assignment.origin, offset - run.logged, bytes);
+            run.logged = offset + bytes.len() as u64;
+        }
+    }
+
+    /// Says why a program ends or starts again: in its replica's log, and with the first line in the node's.
+    pub(super) fn report(
+        &mut self,
+        of: &Assignment,
+        level: Level,
+        text: &str,
+        outbox: &mut Outbox,
+    ) {
+        self.log(of.origin, text);
+        let line = text.split_once('\n').map_or(text, |(first, _)| first);
+        outbox.effects.push_back(Effect::Log(level, format!("replica {}: {line}", of.replica)));
+    }
+
     /// Appends output, behind so many bytes that were dropped.
-    pub(super) fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
+    fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
         let log = self.logs.entry(epoch).or_default();
         let kept = &bytes[bytes.len().saturating_sub(CONTAINER_LOG_BYTES)..];
         let dropped = dropped + (bytes.len() - kept.len()) as u64;
@@ -91,8 +120,9 @@ impl Logs {
         self.logs.insert(epoch, log);
     }
 
-    /// Drops the logs of replicas that are no longer on this node, and the oldest of those that have ended.
-    pub(super) fn prune(&mut self, state: &State, node: NodeKey) {
+    /// Keeps the logs of this node's replicas, but only the latest of those that have ended or are the
+    /// previous ones of their containers.
+    pub(super) fn prune(&mut self, state: &State, node: NodeKey, runs: &RunningReplicas) {
         if !self.logs.is_empty() {
             let replicas = state.containers().values().flat_map(|it| it.replicas.values());
             let (mut kept, mut ended) = (BTreeSet::new(), BTreeSet::new());
@@ -102,6 +132,13 @@ impl Logs {
                 if replica.phase.is_final() { &mut ended } else { &mut kept }
                     .insert(replica.origin);
             }
+            for previous in state.containers().values().filter_map(|it| it.previous) {
+                if previous.node == node && self.has(previous.origin) {
+                    ended.insert(previous.origin);
+                }
+            }
+            // One that keeps running is missing from the state until its node has joined again.
+            runs.all().for_each(|run| _ = kept.insert(run.assignment.origin));
             kept.extend(ended.into_iter().rev().take(self.count_max));
             self.logs.retain(|epoch, _| kept.contains(epoch));
         }

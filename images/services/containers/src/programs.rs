@@ -18,6 +18,11 @@ use wasm::{Problem, TranslateError, Translator};
 
 use super::slices::STEP_BYTES;
 
+/// A program that needs more than this is large, so that a few cannot use up the budget.
+const SMALL_MAX_BYTES: usize = 1 << 20;
+/// Translation needs one part in so many of a program's size for a while, and this much more.
+const SCRATCH_PART: usize = 16;
+const SCRATCH_BYTES: usize = 256 << 10;
 /// While a large program is loaded, it holds one part in so many of the free budget.
 const EXCESS_PART: usize = 4;
 
@@ -90,7 +95,7 @@ impl Programs {
 
     /// Whether its program is missing, and cannot begin to load either.
     pub(super) fn must_wait(&self, revision: &Revision) -> bool {
-        self.loads[usize::from(code_bytes(revision) > 0)].is_some()
+        self.loads[usize::from(revision.code_bytes > 0)].is_some()
             && !self.loaded.contains_key(&revision.digest)
     }
 
@@ -101,7 +106,7 @@ impl Programs {
 
     /// Starts to load an image. Small programs that do not run make room for another.
     pub(super) fn load(&mut self, revision: &Revision) {
-        let borrowed_bytes = code_bytes(revision) as usize;
+        let borrowed_bytes = revision.code_bytes as usize;
         let is_large = borrowed_bytes > 0;
         self.loaded
             .retain(|_, (it, borrowed)| is_large || *borrowed > 0 || Rc::strong_count(it) > 1);
@@ -138,24 +143,30 @@ impl Programs {
                 *place = Some(Load::new(digest, borrowed_bytes, local_bytes, Some(Hasher::new())));
                 return None;
             }
-            (Err(error), Some(found)) if found == digest => Failure::Rejected(explain(error)),
+            (Err(error), Some(found)) if found == digest => {
+                Failure::Rejected(explain(error, borrowed_bytes + local_bytes))
+            }
             _ => Failure::Damaged,
         };
         Some((digest, failure))
     }
 }
 
-fn code_bytes(_: &Revision) -> u32 {
-    0
+/// What the log must set aside for a program of this size; 0 if it is small.
+pub(super) fn bytes_to_borrow(heap_bytes: usize, budget_bytes: usize) -> u32 {
+    let bytes = heap_bytes + heap_bytes / SCRATCH_PART;
+    if bytes <= SMALL_MAX_BYTES.min(budget_bytes) {
+        return 0;
+    }
+    u32::try_from((bytes + SCRATCH_BYTES).next_multiple_of(wasm::CHUNK_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// The upload has passed all fixed limits, so a module that is too large lacks memory.
-fn explain(error: TranslateError) -> String {
+/// Adds advice if a translation has failed because it had only this much memory.
+pub(super) fn explain(error: TranslateError, limit_bytes: usize) -> String {
     match error.problem {
+        Problem::TooLarge { limit, .. } if limit != limit_bytes => error.to_string(),
         Problem::TooLarge { .. } | Problem::OutOfMemory => {
-            format!(
-                "{error}; run fewer images, or give the nodes more memory ('coterie up --memory')"
-            )
+            format!("{error}; give the nodes more memory ('coterie up --memory')")
         }
         _ => error.to_string(),
     }

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 
 use base::limits::CONTAINER_LOG_BYTES;
 use base::{Duration, Instant, LiteMap, NodeId};
-use sched::state::Revision;
+use sched::spec::WithoutMajority;
+use sched::state::{Exit, Revision};
 use sched::{Epoch, Event, ReplicaId};
 use wasi::{Process, Program, Status};
 use wasm::Trap;
@@ -36,6 +37,13 @@ pub(super) struct Assignment {
     pub(super) source: Option<NodeId>,
 }
 
+impl Assignment {
+    /// Whether it goes on without a lease.
+    pub(super) fn keeps_running(&self) -> bool {
+        self.revision.template.without_majority == WithoutMajority::KeepRunning
+    }
+}
+
 pub(super) struct RunningReplica {
     pub(super) assignment: Assignment,
     pub(super) process: Process,
@@ -48,6 +56,10 @@ pub(super) struct RunningReplica {
     pub(super) ending: Option<(Event, Instant)>,
     /// Since when a snapshot or a migration keeps it from executing.
     pub(super) paused_at: Option<Instant>,
+    /// Since when it waits for its node to get the lease back.
+    suspended_at: Option<Instant>,
+    /// Whether the scheduler knows that it has waited on a listener.
+    pub(super) is_listening: bool,
     /// Whether it is migrating, and whether its last state is sent. Then nothing about it may change.
     pub(super) is_leaving: bool,
     pub(super) is_frozen: bool,
@@ -72,6 +84,8 @@ impl RunningReplica {
             draining: 0,
             ending: None,
             paused_at: None,
+            suspended_at: None,
+            is_listening: false,
             is_leaving: false,
             is_frozen: false,
             rest: Duration::ZERO,
@@ -92,7 +106,7 @@ impl RunningReplica {
     }
 
     pub(super) fn may_execute(&self) -> bool {
-        self.ending.is_none() && self.paused_at.is_none()
+        self.ending.is_none() && self.paused_at.is_none() && self.suspended_at.is_none()
     }
 
     fn memory_max_bytes(&self) -> u64 {
@@ -118,22 +132,28 @@ impl RunningReplica {
     /// If it has just ended: how, and the same for its log.
     pub(super) fn poll_end(&self) -> Option<(Event, String)> {
         let limit = self.memory_max_bytes();
-        let mut text = match self.process.status() {
+        let (event, mut text) = match self.process.status() {
             _ if self.ending.is_some() => return None,
             Status::Exited(code) => {
                 return Some((Event::Exited(code), format!("exited with code {code}")));
             }
-            _ if self.is_over_memory() => {
-                let need = self.memory_bytes();
-                format!(
+            status if status == Status::Trapped(Trap::MemoryLimit) || self.is_over_memory() => {
+                let need = self.memory_bytes().max(limit + 1);
+                let text = format!(
                     "killed: it uses more than its {limit} bytes of memory, at least {need}; {RAISE_MEMORY}"
-                )
+                );
+                (Event::Failed(Exit::OutOfMemory), text)
             }
             Status::Trapped(trap @ Trap::StackExhausted) => {
-                format!("trapped: {trap}: {}", limits::explain_stack(limit))
+                (Event::Trapped, format!("trapped: {trap}: {}", limits::explain_stack(limit)))
             }
-            Status::Trapped(trap) => format!("trapped: {trap}"),
-            _ => return None,
+            Status::Trapped(trap) => (Event::Trapped, format!("trapped: {trap}")),
+            _ => {
+                let count = self.check.fatal_failures(&self.assignment)?;
+                let text =
+                    format!("killed: it failed its checks, {count} in a row (--restart-after)");
+                (Event::Failed(Exit::FailedChecks), text)
+            }
         };
         for frame in self.process.stack_trace().take(FRAMES_SHOWN_MAX) {
             text += &match frame.name {
@@ -141,7 +161,7 @@ impl RunningReplica {
                 None => format!("\n    in function {}", frame.function),
             };
         }
-        Some((Event::Trapped, text))
+        Some((event, text))
     }
 }
 
@@ -153,6 +173,7 @@ pub(super) struct RunningReplicas {
     reserved_bytes: u64,
     last_id: RunId,
     turns: Turns,
+    is_suspended: bool,
     timers: BTreeSet<(Instant, RunId)>,
     /// Those that may have outputs, or another status.
     touched: BTreeSet<RunId>,
@@ -184,11 +205,15 @@ impl RunningReplicas {
         };
         let process = Process::new(program, &config, seed, now).map_err(limits::explain_start)?;
         let virtual_time = self.turns.ahead_by(TIMER_LEAD);
-        self.add(RunningReplica { virtual_time, ..RunningReplica::new(assignment, process, now) });
+        self.add(
+            RunningReplica { virtual_time, ..RunningReplica::new(assignment, process, now) },
+            now,
+        );
         Ok(())
     }
 
-    pub(super) fn add(&mut self, run: RunningReplica) {
+    pub(super) fn add(&mut self, mut run: RunningReplica, now: Instant) {
+        run.suspended_at = (self.is_suspended && !run.assignment.keeps_running()).then_some(now);
         self.reserved_bytes += run.assignment.revision.template.resources.memory_bytes;
         self.last_id.0 += 1;
         self.by_epoch.insert(run.assignment.epoch, self.last_id);
@@ -244,6 +269,18 @@ impl RunningReplicas {
             }
         }
         true
+    }
+
+    /// Without a lease, programs neither execute nor are checked, except for those that keep running.
+    pub(super) fn follow_lease(&mut self, has_lease: bool, now: Instant) {
+        if core::mem::replace(&mut self.is_suspended, !has_lease) != has_lease {
+            return;
+        }
+        for (id, run) in self.runs.iter_mut().filter(|(_, it)| !it.assignment.keeps_running()) {
+            let since = core::mem::replace(&mut run.suspended_at, (!has_lease).then_some(now));
+            run.check.postpone(now.since(since.unwrap_or(now)));
+            self.touched.insert(*id);
+        }
     }
 
     /// A run whose outputs are being taken.

@@ -48,7 +48,7 @@ impl Containers {
         let (is_throttled, mut steps) = (run.rest > Duration::ZERO, 0);
         let fuel = STEP_FUEL;
         #[cfg(feature = "slicing")]
-        let fuel = self.slicer.fuel(fuel, epoch);
+        let fuel = self.slicer.fuel(fuel, epoch, self.scheduler.has_lease(now));
         let used = slice.fill(&mut || {
             steps += 1;
             // A fast machine writes megabytes in a slice: too much for the limit, and for a migration.

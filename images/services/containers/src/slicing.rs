@@ -29,6 +29,7 @@ pub struct Slicer {
     /// Its random numbers, and in one of how many iterations a program is restored.
     chance: Option<(Prng, u64)>,
     report: SlicerReport,
+    check_kills: u64,
     mutant: Option<ContainerMutant>,
 }
 
@@ -63,6 +64,10 @@ impl ContainerMutant {
 pub struct SlicerReport {
     /// Slices with random fuel.
     pub slices: u64,
+    /// Those of them while the node had no lease.
+    pub slices_without_lease: u64,
+    /// Programs that were killed for failing their checks.
+    pub check_kills: u64,
     /// Programs that were replaced by their snapshots …
     pub restores: u64,
     /// … while they waited for the store …
@@ -143,10 +148,16 @@ impl Slicer {
         core::mem::take(&mut self.report)
     }
 
+    /// The sum of [`SlicerReport::check_kills`] since the node has started.
+    pub fn check_kills(&self) -> u64 {
+        self.check_kills
+    }
+
     /// The fuel of the next steps: at most twice the usual, with all orders of magnitude equally likely.
-    pub(super) fn fuel(&mut self, usual: u64, epoch: Epoch) -> u64 {
+    pub(super) fn fuel(&mut self, usual: u64, epoch: Epoch, has_lease: bool) -> u64 {
         let Some((prng, _)) = &mut self.chance else { return usual };
         self.report.slices += 1;
+        self.report.slices_without_lease += u64::from(!has_lease);
         self.report.ran.push(epoch);
         let most = (2 * usual) >> prng.below(u64::from(usual.ilog2()) + 2);
         prng.between(1, most)
@@ -186,6 +197,10 @@ impl Slicer {
     }
 
     fn note_ending(&mut self, run: &mut RunningReplica, now: Instant) {
+        if run.check.fatal_failures(&run.assignment).is_some() {
+            self.check_kills += 1;
+            self.report.check_kills += 1;
+        }
         if let Status::Exited(_) | Status::Trapped(_) = run.process.status()
             && self.chance.is_some()
         {

@@ -1,6 +1,6 @@
-//! Receives images in parts: each is translated, to validate it, and written to the disk.
+//! Receives images in parts: each is validated, measured and written to the disk.
 //!
-//! Translating takes as much memory as running, so there is one upload at a time. Others wait.
+//! Validating a large one takes megabytes, so there is one upload at a time. Others wait.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -16,9 +16,9 @@ use sched::Name;
 use service::{Effect, ErrorCode, NEXT_PART, Request, RequestId, Response, ServiceError, invalid};
 use wasm::Translator;
 
-use super::arguments;
 use super::outbox::Outbox;
 use super::slices::STEP_BYTES;
+use super::{arguments, programs};
 
 const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);
 const GIVEN_UP: ServiceError =
@@ -69,7 +69,7 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    /// An image is rejected if it takes more than `translated_bytes` once it is translated.
+    /// An image is rejected if validating it takes more than `translated_bytes`.
     pub(super) fn new(translated_bytes: usize) -> Uploads {
         let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
         Uploads { limits, current: None, queue: VecDeque::new() }
@@ -135,7 +135,10 @@ impl Uploads {
 
     /// Does a bounded amount of work.
     pub(super) fn work(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
-        if let Some(Err(error)) = self.current.as_mut().map(|it| it.work(store, outbox, now)) {
+        let budget = self.limits.translated_bytes;
+        if let Some(Err(error)) =
+            self.current.as_mut().map(|it| it.work(budget, store, outbox, now))
+        {
             self.fail(error, store, outbox);
         }
     }
@@ -169,7 +172,7 @@ impl Uploads {
         match store.begin() {
             Ok(write) => {
                 store.skip_hashing(write);
-                let translator = Some(Box::new(Translator::new(&self.limits)));
+                let translator = Some(Box::new(Translator::measuring(&self.limits)));
                 let (connection, stage) =
                     (part.connection, Stage::Receiving { until: Instant::ORIGIN });
                 self.current
@@ -206,6 +209,7 @@ impl Upload {
     /// Translates a piece of the part, or else writes it, or else finishes it.
     fn work(
         &mut self,
+        budget_bytes: usize,
         store: &mut Store,
         outbox: &mut Outbox,
         now: Instant,
@@ -217,7 +221,11 @@ impl Upload {
         };
         if !part.untranslated.is_empty() {
             let piece = &part.untranslated[..part.untranslated.len().min(STEP_BYTES)];
-            part.untranslated.advance(translator.feed(piece).map_err(invalid)?);
+            part.untranslated.advance(
+                translator
+                    .feed(piece)
+                    .map_err(|it| invalid(programs::explain(it, budget_bytes)))?,
+            );
         } else if !part.unwritten.is_empty() {
             let count = store
                 .write(self.write, &part.unwritten)
@@ -229,12 +237,13 @@ impl Upload {
             self.stage = Stage::Receiving { until: now + IDLE_MAX };
         } else if let Some(translator) = self.translator.take() {
             let module = Rc::new(translator.finish().map_err(invalid)?);
+            let code_bytes = programs::bytes_to_borrow(module.heap_bytes(), budget_bytes);
             let digest = wasi::Program::new(module).map_err(invalid)?.module().digest();
             store
                 .commit(self.write, digest)
                 .map_err(|it| not_stored(it, self.size_bytes, store))?;
             let (id, name, size_bytes) = (part.id, part.name.clone(), self.size_bytes as u32);
-            self.stage = Stage::Committing(Stored { id, name, size_bytes, code_bytes: 0 });
+            self.stage = Stage::Committing(Stored { id, name, size_bytes, code_bytes });
         }
         Ok(())
     }

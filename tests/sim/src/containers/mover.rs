@@ -1,4 +1,4 @@
-//! A second operator, who migrates replicas and drains nodes, and does not repeat what fails.
+//! A second operator, who migrates and restarts replicas and drains nodes, and does not repeat what fails.
 
 use base::{Duration, Instant, NodeId, Prng};
 
@@ -8,13 +8,14 @@ use crate::http::{Call, Host, Request};
 
 /// The longest time from a response to the next request.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// One request in so many drains a node, and one in so many ends that.
+/// One request in so many drains a node, ends that, or restarts a replica.
 const DRAINS_EVERY: u64 = 30;
 const UNDRAINS_EVERY: u64 = 4;
+const RESTARTS_EVERY: u64 = 15;
 /// What is moved, and how often.
-const MOVED: [App; 12] = {
+const MOVED: [App; 13] = {
     use App::*;
-    [Echo, Echo, Echo, Pipe, Pipe, Owner, OtherOwner, Sum, Sum, Web, Relay, Spin]
+    [Echo, Echo, Echo, Pipe, Pipe, Owner, OtherOwner, Sum, Sum, Web, Relay, Spin, Flaky]
 };
 
 /// The user.
@@ -75,6 +76,10 @@ impl Mover {
             }
             None if self.prng.chance(1, DRAINS_EVERY) => {
                 (drain("PUT", *self.drained.insert(node)), false)
+            }
+            _ if self.prng.chance(1, RESTARTS_EVERY) => {
+                let name = [App::Sum, App::Web, App::Flaky][self.prng.below(3) as usize].name();
+                (Request::new(format!("POST /v1/containers/{name}/restart?replica=1")), false)
             }
             _ => {
                 let name = MOVED[self.prng.below(MOVED.len() as u64) as usize].name();

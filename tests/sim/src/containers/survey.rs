@@ -85,7 +85,6 @@ impl Survey {
             .collect();
         // Images that are no longer used stay on the disk for a while.
         let has_them = status["images"].as_u64() >= Some(held.len() as u64);
-        require(has_them, || format!("node {id} lacks some of {held:?}: {status}"))?;
-        require(status["failures"] == 0, || format!("programs have failed on node {id}: {status}"))
+        require(has_them, || format!("node {id} lacks some of {held:?}: {status}"))
     }
 }

@@ -19,6 +19,7 @@ impl World {
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
     pub(super) fn inspect_programs(&mut self, id: NodeId) {
         let Some(node) = self.node_mut(id) else { return };
+        let check_kills = slicer(node).check_kills();
         let report = slicer(node).take_report();
         report.endings.iter().for_each(programs::check_ending);
         self.counts.add(Kind::Slices, report.slices);
@@ -26,13 +27,15 @@ impl World {
         self.counts.add(Kind::RestoresInRequests, report.restores_in_requests);
         self.counts.add(Kind::RestoresInOpens, report.restores_in_opens);
         self.counts.add(Kind::EndingsCompared, report.endings.len() as u64);
+        self.counts.add(Kind::CheckKills, report.check_kills);
+        self.counts.add(Kind::SlicesWithoutLease, report.slices_without_lease);
         report.ran.into_iter().for_each(|epoch| self.placements.note_slice(id, epoch));
         if report.has_frozen {
             self.react(Moment::Frozen, id);
         }
         let scheduler = self.machines[usize::from(id.get()) - 1].scheduler().expect("it is on");
         let failures = scheduler.status(self.now).counters.failures;
-        assert!(failures == 0, "complete state: a program has failed on node {id}");
+        assert!(failures <= check_kills, "complete state: a program has failed on node {id}");
         if let Some(moments) = self.placements.follow(scheduler.state(), &mut self.counts) {
             self.note_epochs();
             moments.into_iter().for_each(|(moment, id)| self.react(moment, id));

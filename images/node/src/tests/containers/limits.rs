@@ -43,3 +43,28 @@ fn only_written_memory_counts_and_each_limit_names_its_option() {
     let log = outcome(&mut world, 4 << 20, "(memory 1) (table 9000000 funcref)", "");
     assert!(log.contains("the limit is 262144; no option raises that"), "{log}");
 }
+
+#[test]
+fn large_code_borrows_the_memory_of_the_data_once_and_returns_it() {
+    let mut world = World::with_containers();
+    let capacity = |world: &World| world.node.kv().unwrap().machine().memory_max_bytes();
+    // Each segment takes a chunk: 6 MiB, which is more than all small programs have.
+    let data: String =
+        (0..1_536).map(|it| format!(r#"(data (i32.const {}) "x")"#, it << 12)).collect();
+    let binary = assemble(&format!(
+        r#"(module (memory (export "memory") 96) {data} (func (export "_start") (loop br 0)))"#
+    ));
+    let whole = capacity(&world);
+    run(&mut world, "web", &server(200, "v1"), json!({}));
+    let borrowed = get(&mut world, "/v1/schedule")["borrowed_bytes"].as_u64().unwrap();
+    run(&mut world, "large", &binary, json!({ "replicas": 2, "resources": { "cpu_millis": 1 } }));
+    world.pass_ms(500);
+    let (status, taken) = (get(&mut world, "/v1/schedule"), whole - capacity(&world) - (1 << 20));
+    assert_eq!(status["replicas"].as_array().unwrap().len(), 3, "{}", log(&mut world, "large"));
+    assert!((8 << 20..9 << 20).contains(&taken), "{taken}");
+    assert_eq!(status["borrowed_bytes"], borrowed + taken as u64);
+
+    succeed(&mut world, "DELETE", "/v1/containers/large", b"");
+    world.pass_ms(500);
+    assert_eq!(get(&mut world, "/v1/schedule")["borrowed_bytes"], borrowed);
+}

@@ -42,11 +42,15 @@ fn a_span_says_who_has_ended_its_connection() {
         ("reset", accept),
         ("stopped", accept),
         ("aborted", &format!("{accept} unreachable")),
-        ("refused", "(drop (call $close (i32.const 3)))"),
+        ("refused", &format!("{accept} (drop (call $close (i32.const 3)))")),
     ] {
         let binary = program(&format!(r#"(func (export "_start") {body} (loop $a (br $a)))"#));
         let (update, resources) = (json!({ "drain_ms": 100 }), json!({ "cpu_millis": 1 }));
-        let settings = json!({ "restart": "never", "update": update, "resources": resources });
+        let mut settings = json!({ "restart": "never", "update": update, "resources": resources });
+        if outcome == "refused" {
+            // It must have listened to get a client, so it accepts a check first.
+            settings["check"] = json!({});
+        }
         run(&mut world, outcome, &binary, settings);
         let client = tunnel(&mut world, outcome);
         world.machine.send(client, b"hello");

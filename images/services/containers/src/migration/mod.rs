@@ -171,8 +171,8 @@ impl Containers {
         (run.check, run.logged) = (state.check, state.logged);
         self.logs.put(origin, state.log);
         self.tunnels.program_ends.unpack(&run, state.program_ends, now);
-        self.runs.add(run);
-        self.scheduler.handle_event(epoch, Event::Listening, now);
+        self.runs.add(run, now);
+        self.allow_for_start(epoch, now);
         self.announce(origin, epoch, now);
     }
 

@@ -103,6 +103,11 @@ impl Tunnels {
         self.client_ends.open(id, target, scheduler.state(), now);
     }
 
+    /// Connects a stream that a program has opened to a service.
+    pub(super) fn call(&mut self, stream: (Epoch, wasi::StreamId), service: sched::Name) {
+        self.calls.open(stream.0, stream.1, service, self.program_ends.spans.context_of(stream));
+    }
+
     pub(super) fn handle_ready(&mut self, id: StreamId) {
         self.client_ends.handle_ready(id);
         self.calls.handle_ready(id);

@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 10_000;
 pub enum App {
     /// Writes to a key all the time.
     Owner,
-    /// The same with another key, on another node.
+    /// The same with another key, on another node, and also without a majority.
     OtherOwner,
     /// Sends back what it receives, on many connections.
     Echo,
@@ -36,6 +36,8 @@ pub enum App {
     Spin,
     /// Sleeps, but asks for most of a node, and displaces others.
     Giant,
+    /// May hang, and is restarted by its check then. Its code borrows memory of the store.
+    Flaky,
 }
 
 /// The images of all apps, by version.
@@ -58,16 +60,16 @@ static PAGES: LazyLock<[String; VERSIONS as usize]> = LazyLock::new(|| {
 
 impl App {
     /// All of them, in the order of declaration.
-    pub const ALL: [App; 9] = {
+    pub const ALL: [App; 10] = {
         use App::*;
-        [Owner, OtherOwner, Echo, Pipe, Sum, Web, Relay, Spin, Giant]
+        [Owner, OtherOwner, Echo, Pipe, Sum, Web, Relay, Spin, Giant, Flaky]
     };
     /// Those that have one replica and are never updated, because an update runs two at once.
     pub const OWNERS: [App; 2] = [App::Owner, App::OtherOwner];
 
     /// The name of its container, image, service and key.
     pub fn name(self) -> &'static str {
-        ["owner", "other-owner", "echo", "pipe", "sum", "web", "relay", "spin", "giant"]
+        ["owner", "other-owner", "echo", "pipe", "sum", "web", "relay", "spin", "giant", "flaky"]
             [self as usize]
     }
 
@@ -91,6 +93,7 @@ impl App {
             // They do not all fit one node.
             App::Web | App::Relay => (150, json!([80]), "always"),
             App::Echo | App::Pipe => (20, json!([80]), "always"),
+            App::Flaky => (1, json!([80]), "always"),
             App::Giant => (800, json!([]), "always"),
         };
         let mut specification = json!({
@@ -109,7 +112,14 @@ impl App {
             }
             // There is no room for two.
             App::Giant => specification["update"]["unavailable"] = json!(1),
+            App::Flaky => {
+                specification["check"] =
+                    json!({ "interval_ms": 200, "timeout_ms": 200, "restart_after": 2 })
+            }
             _ => {}
+        }
+        if matches!(self, App::OtherOwner | App::Relay) {
+            specification["without_majority"] = json!("keep_running");
         }
         specification["priority"] =
             json!(if self.is_constant() { 2 } else { u8::from(self == App::Giant) });
@@ -117,6 +127,7 @@ impl App {
     }
 
     fn build(self, version: usize) -> Bytes {
+        let pages = if self == App::Flaky { 16 } else { 1 };
         let code = match self {
             App::Owner | App::OtherOwner => include_str!("owner.wat").into(),
             App::Sum => include_str!("sum.wat").into(),
@@ -132,12 +143,17 @@ impl App {
             App::Giant => r#"(func (export "_start")
                 (loop $again (drop (call $wait (i64.const 500) (i32.const 1))) (br $again)))"#
                 .into(),
+            App::Flaky => {
+                let segments =
+                    (1..16 * pages).map(|it| format!(r#"(data (i32.const {}) "x")"#, it << 12));
+                segments.collect::<String>() + include_str!("flaky.wat")
+            }
             App::Spin => r#"(func (export "_start") (loop $again (br $again)))"#.into(),
         };
         let (prelude, padding) = (include_str!("prelude.wat"), "-".repeat(PADDING_BYTES[version]));
         let text = format!(
-            r#"(module {prelude} (global $version i32 (i32.const {version})) {code}
-                (@custom "padding" "{padding}"))"#
+            r#"(module {prelude} (memory (export "memory") {pages})
+                (global $version i32 (i32.const {version})) {code} (@custom "padding" "{padding}"))"#
         );
         let buffer = wast::parser::ParseBuffer::new(&text).expect("the text is valid");
         let module = wast::parser::parse::<wast::Wat<'_>>(&buffer).and_then(|mut it| it.encode());
@@ -175,15 +191,22 @@ pub fn check_ending(Ending { container, image, seed, state }: &Ending) {
 
 /// Checks the log of a replica of [`App::Sum`]. Returns whether it is complete.
 ///
-/// A node that has lost its lease stops the program, and starts it again if no other node has taken over.
+/// The program may start again at any point, but only after a line that says why.
 ///
 /// # Panics
 /// If no version begins like that.
 pub fn check_log(log: &[u8]) -> bool {
-    let first_line = log.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    let is_start = |at: &usize| log[*at..].starts_with(first_line);
-    let starts: Vec<usize> = (0..log.len()).filter(is_start).chain([log.len()]).collect();
-    starts.windows(2).fold(false, |_, run| check_prefix(&*LOGS, &log[run[0]..run[1]], "log"))
+    let (mut run, mut is_complete) = (Vec::new(), false);
+    for line in log.split_inclusive(|byte| *byte == b'\n') {
+        run.extend(line);
+        if line.starts_with(b"coterie: stopped: it ")
+            || line.starts_with(b"coterie: starts again: it ")
+        {
+            run.clear();
+        }
+        is_complete = check_prefix(&*LOGS, &run, "log");
+    }
+    is_complete
 }
 
 /// Checks a page of [`App::Web`]. Returns whether it is complete.
@@ -233,10 +256,12 @@ mod tests {
         assert!(check_page(page) && !check_page(&page[..100]));
         assert!(caught(|| check_page(&page[1..])).is_err());
         let log = |lines: &[usize]| {
-            let all: Vec<&str> = LOGS[0].split_inclusive('\n').collect();
+            let mut all: Vec<&str> = LOGS[0].split_inclusive('\n').collect();
+            all[9] = "coterie: stopped: it lost its lease\n";
             caught(|| check_log(lines.iter().map(|it| all[*it]).collect::<String>().as_bytes()))
         };
-        assert_eq!(log(&[0, 1, 2, 0, 1]), Ok(false));
+        assert_eq!(log(&[0, 1, 2, 9, 0, 1]), Ok(false));
+        assert!(log(&[0, 1, 2, 0, 1]).is_err(), "a restart needs a reason");
         assert!(log(&[0, 1, 1, 2]).is_err() && log(&[0, 2]).is_err());
         assert!(LOGS[0] != LOGS[1] && check_log(LOGS[1].as_bytes()));
     }

@@ -11,7 +11,6 @@
 (import "wasi_snapshot_preview1" "poll_oneoff" (func $poll_oneoff (param i32 i32 i32 i32) (result i32)))
 (import "wasi_snapshot_preview1" "random_get" (func $random_get (param i32 i32) (result i32)))
 (import "wasi_snapshot_preview1" "sock_accept" (func $sock_accept (param i32 i32 i32) (result i32)))
-(memory (export "memory") 1)
 
 ;; Returns the error number.
 (func $write (param $fd i32) (param $at i32) (param $length i32) (result i32)
