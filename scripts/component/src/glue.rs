@@ -1,5 +1,7 @@
 //! Connects the guest and the adapter. `adapter/src/joiner.rs` declares what the adapter expects from here.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail, ensure};
 use wasm_encoder::Instruction::{self, Call, GlobalGet, GlobalSet, I32Const, LocalGet};
 use wasm_encoder::{BlockType, EntityType, MemArg, MemArgTarget};
@@ -32,7 +34,7 @@ pub(crate) struct Glue<'a> {
     wanted: Vec<u32>,
     adapter_pages: u32,
     /// The guest's allocators, and the global that has the one for the current call.
-    reallocs: std::collections::BTreeSet<u32>,
+    reallocs: BTreeSet<u32>,
     current_realloc: u32,
 }
 
@@ -119,6 +121,8 @@ impl<'a> Glue<'a> {
             size: self.export("adapter#memory.size")?,
             grow: self.export("adapter#memory.grow")?,
         };
+        let is_single_use = matches!(entry, Entry::Handler(_)) && self.joined.is_single_use();
+        let reset = is_single_use.then(|| self.joined.reset(self.initial_pages())).transpose()?;
         for id in std::mem::take(&mut self.wanted) {
             self.joined.function(id).code = match (self.joined.function(id).name, entry) {
                 ("handle", Entry::Handler(it)) | ("run", Entry::Command(it)) => {
@@ -126,6 +130,8 @@ impl<'a> Glue<'a> {
                 }
                 ("handle" | "run", _) => Code::None,
                 ("instantiate", _) => Code::Generated(std::mem::take(&mut self.joined.startup)),
+                ("is_single_use", _) => Code::Inline(I32Const(is_single_use.into())),
+                ("reset", _) => reset.clone().map_or(Code::None, Code::Generated),
                 ("realloc", _) => Code::Generated(self.call_realloc()),
                 (name, _) => Code::Inline(self.instruction(name, sharing.base)?),
             };

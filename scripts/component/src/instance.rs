@@ -276,7 +276,7 @@ impl<'a> Builder<'a, '_> {
             }
         }
         self.spaces.data.push(data_index);
-        self.joined.data.push((address, data));
+        self.joined.data.push((address, data.into()));
         Ok(())
     }
 

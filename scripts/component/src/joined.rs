@@ -3,6 +3,7 @@
 //! A function has an ID from its definition on, and gets its index when something that is kept refers to it.
 //! So unreachable functions are left out.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -62,7 +63,7 @@ pub(crate) struct Joined<'a> {
     pub(crate) globals: Vec<(GlobalType, Instruction<'static>)>,
     pub(crate) elements: ElementSection,
     /// With the addresses of the active ones.
-    pub(crate) data: Vec<(Option<u32>, &'a [u8])>,
+    pub(crate) data: Vec<(Option<u32>, Cow<'a, [u8]>)>,
     /// The first is the adapter's.
     pub(crate) instances: Vec<Rc<Spaces>>,
     /// Calls the start functions, and applies the segments that come after one.

@@ -9,6 +9,7 @@ mod evaluate;
 mod glue;
 mod instance;
 mod joined;
+mod reset;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use wasmparser::{Parser, Validator, WasmFeatures};

@@ -4,6 +4,10 @@
 unsafe extern "C" {
     /// Runs the guest's start functions.
     pub safe fn instantiate();
+    /// Whether the guest needs a `reset` after each request.
+    pub safe fn is_single_use() -> bool;
+    /// Restores the guest's globals and initial pages, and runs its start functions.
+    pub safe fn reset();
     /// The guest's `wasi:cli/run`.
     pub safe fn run() -> u32;
     /// The guest's `wasi:http/incoming-handler`.

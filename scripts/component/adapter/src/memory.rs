@@ -48,6 +48,13 @@ fn grow_guest(pages: u32) -> Option<u32> {
     Some(old)
 }
 
+/// Takes back the pages by which the guest has grown.
+pub fn shrink_guest() {
+    let pages = core::mem::take(&mut *GROWN_PAGES.get());
+    // SAFETY: they are below the adapter.
+    unsafe { joiner::fill(joiner::initial_pages() * PAGE_BYTES, 0, pages * PAGE_BYTES) };
+}
+
 /// Where a value of the adapter is in the joined memory, until the guest runs again.
 #[inline(always)]
 pub fn address<T: ?Sized>(value: *const T) -> u32 {

@@ -43,7 +43,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "vm fuzz"),
     ("linux-loader", "vm"),
-    ("memchr", "launcher"),
+    ("memchr", "launcher component"),
     ("nix", "vswitch launcher coterie harness bench vm"),
     ("opentelemetry", "native"),
     ("opentelemetry_sdk", "native"),

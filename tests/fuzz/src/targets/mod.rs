@@ -6,6 +6,7 @@ mod bft;
 mod blobs;
 mod card;
 mod clock;
+mod component;
 mod config_file;
 mod connection;
 mod console;
@@ -202,6 +203,7 @@ pub(crate) const ALL: &[Target] = &[
     target("node", "a whole node: frames, keys and pages", 300, node::run),
     // scripts
     target("backup", "the file of a backup: refused, or restored", 1_000, backup::run),
+    target("component", "components: refused, or joined the same each time", 2_000, component::run),
     target("config_file", "TOML, YAML and JSON: refused, or written back", 5_000, config_file::run),
     target("oci", "what a registry sends: sizes and paths stay in bounds", 3_000, oci::run),
 ];

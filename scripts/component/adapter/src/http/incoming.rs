@@ -91,6 +91,8 @@ impl Incoming {
         length: usize,
         wait: &mut Wait,
     ) -> Result<bool, Error> {
+        // Growing in steps would leave written blocks of every size behind.
+        self.data.reserve_exact(length - self.data.len());
         let count =
             self.decoder.decode(&channel.input.borrow(), &mut self.data, usize::MAX, Role::Proxy);
         channel.take_input(count);
@@ -109,7 +111,9 @@ impl Incoming {
         if channel.input.borrow().len() >= SMALL_BYTES && !channel.enlarge() {
             return Err(Error::ConnectionLimitReached);
         }
-        match channel.fill(length.clamp(SMALL_BYTES, STEP_BYTES), wait) {
+        let missing =
+            if self.data.is_empty() { SMALL_BYTES } else { length.saturating_sub(self.data.len()) };
+        match channel.fill(missing.clamp(1, STEP_BYTES), wait) {
             Ok(false) if self.has_timed_out(wait) => Err(Error::ConnectionReadTimeout),
             Ok(has_more) => Ok(has_more),
             Err(None) if self.decoder == Decoder::UntilClose => {

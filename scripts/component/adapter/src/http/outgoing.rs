@@ -140,7 +140,9 @@ impl Sink for Shared {
             body.end(State::Failed);
             return Err(body.mismatch.into());
         }
-        body.send(bytes);
+        if !bytes.is_empty() {
+            body.send(bytes);
+        }
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use crate::channel::{Channel, SMALL_BYTES};
 use crate::handles::{self, Own, own};
 use crate::system::{self, Errno, NONBLOCK, SECOND};
 use crate::wait::{Events, Wait, block};
-use crate::{Global, joiner};
+use crate::{Global, joiner, memory};
 
 /// How long the handler may wait for its client to move [`SMALL_BYTES`], while other requests are ready.
 const STALL_MAX: u64 = 3 * SECOND;
@@ -63,6 +63,11 @@ pub fn serve() -> ! {
                 server.served = None;
                 server.connections.push(connection);
             });
+            if joiner::is_single_use() {
+                handles::clear();
+                memory::shrink_guest();
+                joiner::reset();
+            }
         }
     }
 }

@@ -1,0 +1,96 @@
+//! A handler of requests that does what their paths say.
+
+use alloc::format;
+use core::sync::atomic::AtomicU32;
+use core::sync::atomic::Ordering::Relaxed;
+
+use wasip2::http::outgoing_handler;
+use wasip2::http::types::{
+    ErrorCode, Fields, IncomingBody, IncomingRequest, IncomingResponse, OutgoingBody,
+    OutgoingRequest, OutgoingResponse, RequestOptions, ResponseOutparam, Scheme,
+};
+
+use crate::{copy, write};
+
+static COUNT: AtomicU32 = AtomicU32::new(1);
+
+#[unsafe(no_mangle)]
+extern "C" fn handle(request: u32, out: u32) {
+    crate::USED_BYTES.store(0, Relaxed);
+    // SAFETY: these are the types of the parameters.
+    let (request, out) =
+        unsafe { (IncomingRequest::from_handle(request), ResponseOutparam::from_handle(out)) };
+    let path = request.path_with_query().unwrap();
+    match path[1..].split_once('/').unwrap_or((&path[1..], "")) {
+        ("echo", _) => relay(request.consume().unwrap(), begin(out, request.headers().clone())),
+        ("silent", _) => core::mem::forget(out),
+        ("error", _) => {
+            ResponseOutparam::set(out, Err(ErrorCode::InternalError(Some("why".into()))))
+        }
+        ("dropped", _) => write(&begin(out, Fields::new()).write().unwrap(), "a"),
+        ("five", text) => {
+            let body =
+                begin(out, Fields::from_list(&[("content-length".into(), "5".into())]).unwrap());
+            _ = body.write().unwrap().blocking_write_and_flush(text.as_bytes());
+            assert_eq!(OutgoingBody::finish(body, None).is_ok(), text.len() == 5);
+        }
+        ("zeroes", kib) => {
+            let body = begin(out, Fields::new());
+            let output = body.write().unwrap();
+            _ = (0..kib.parse().unwrap())
+                .try_for_each(|_: u32| output.blocking_write_zeroes_and_flush(1_024));
+            drop(output);
+            _ = OutgoingBody::finish(body, None);
+        }
+        (scheme @ ("http" | "https"), service) => match call(scheme, service, &request) {
+            Ok(response) => {
+                relay(response.consume().unwrap(), begin(out, response.headers().clone()))
+            }
+            Err(error) => answer(out, &format!("{error:?}")),
+        },
+        ("grow", _) => answer(out, &format!("pages {}", core::arch::wasm32::memory_grow::<0>(100))),
+        _ => answer(out, &format!("request {}", COUNT.fetch_add(1, Relaxed))),
+    }
+}
+
+fn begin(out: ResponseOutparam, fields: Fields) -> OutgoingBody {
+    let response = OutgoingResponse::new(Fields::from_list(&fields.entries()).unwrap());
+    let body = response.body().unwrap();
+    ResponseOutparam::set(out, Ok(response));
+    body
+}
+
+/// Finishes the body before it sets the response.
+fn answer(out: ResponseOutparam, text: &str) {
+    let response = OutgoingResponse::new(Fields::new());
+    let body = response.body().unwrap();
+    write(&body.write().unwrap(), text);
+    OutgoingBody::finish(body, None).unwrap();
+    ResponseOutparam::set(out, Ok(response));
+}
+
+fn relay(from: IncomingBody, to: OutgoingBody) {
+    copy(&from.stream().unwrap(), &to.write().unwrap());
+    let trailers = IncomingBody::finish(from);
+    trailers.subscribe().block();
+    if let Ok(trailers) = trailers.get().unwrap().unwrap() {
+        _ = OutgoingBody::finish(to, trailers);
+    }
+}
+
+fn call(
+    scheme: &str,
+    service: &str,
+    original: &IncomingRequest,
+) -> Result<IncomingResponse, ErrorCode> {
+    let (request, options) = (OutgoingRequest::new(Fields::new()), RequestOptions::new());
+    request.set_method(&original.method()).unwrap();
+    request.set_scheme(Some(&Scheme::Other(scheme.into()))).unwrap();
+    request.set_authority(Some(service)).unwrap();
+    options.set_connect_timeout(Some(1_000_000_000)).unwrap();
+    let body = request.body().unwrap();
+    let future = outgoing_handler::handle(request, Some(options))?;
+    relay(original.consume().unwrap(), body);
+    future.subscribe().block();
+    future.get().unwrap().unwrap()
+}

@@ -1,0 +1,7 @@
+//! Joins components, and runs them as a node does.
+
+mod commands;
+mod guest;
+mod http;
+mod joining;
+mod support;

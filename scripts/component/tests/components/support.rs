@@ -1,0 +1,151 @@
+//! Runs a joined component, and plays its clients, its services and the store.
+
+use std::path::Path;
+
+use base::{Duration, Instant};
+use wasi::{Config, Limits, Output, Process, Reply, Request, Status, StreamId, testing};
+
+pub fn built(path: &str) -> Vec<u8> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target").join(path);
+    std::fs::read(path).expect("'scripts/image --adapter --adapter-guest' has built it")
+}
+
+pub fn join(component: &[u8]) -> anyhow::Result<Vec<u8>> {
+    component::join(component, &built("coterie-adapter.wasm"))
+}
+
+pub fn binary(text: &str) -> Vec<u8> {
+    let buffer = wast::parser::ParseBuffer::new(text).unwrap();
+    wast::parser::parse::<wast::Wat>(&buffer).unwrap().encode().unwrap()
+}
+
+pub struct Node {
+    pub process: Process,
+    now: Instant,
+    /// Whether the process is replaced by its snapshot after each slice.
+    pub migrates: bool,
+    /// The streams to the service `backend`. The service `silent` never accepts, and all others refuse.
+    pub calls: Vec<StreamId>,
+    /// What the store has been asked to do.
+    pub writes: Vec<Request>,
+}
+
+impl Node {
+    pub fn start(module: &[u8], arguments: &[&str]) -> Node {
+        let (mut module, now, limits) =
+            (module.to_vec(), Instant::from_nanos(0), Limits::default());
+        wasi::append_files(&mut module, &[("etc/motd", Some(b"welcome"))]).unwrap();
+        let environment = &["A=b=c"];
+        let config = Config { arguments, environment, listeners: 1, unix_nanos: 1 << 61, limits };
+        let process = Process::new(testing::program(&module), &config, [1; 32], now).unwrap();
+        Node { process, now, migrates: false, calls: Vec::new(), writes: Vec::new() }
+    }
+
+    /// Runs until the process waits or has ended.
+    pub fn settle(&mut self) -> Status {
+        for _ in 0..20_000 {
+            self.process.run(10_000, self.now);
+            if self.migrates {
+                self.process = testing::migrate(&mut self.process, Limits::default(), self.now);
+            }
+            self.serve();
+            if self.process.status() != Status::Runnable {
+                return self.process.status();
+            }
+        }
+        panic!("it never rests: {}", self.report())
+    }
+
+    fn serve(&mut self) {
+        while let Some(output) = self.process.poll_output() {
+            match output {
+                Output::Open { stream, service: "backend" } => {
+                    self.process.streams_mut().handle_connected(stream);
+                    self.calls.push(stream);
+                }
+                Output::Open { service: "silent", .. } => {}
+                Output::Open { stream, .. } => self.process.streams_mut().abort(stream),
+                Output::Store { ticket, request } => {
+                    self.writes.push(request.clone());
+                    self.process.handle_reply(ticket, Reply::Done, self.now).unwrap();
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn wait(&mut self) {
+        assert_eq!(self.settle(), Status::Waiting, "{}", self.report());
+    }
+
+    pub fn pass_ms(&mut self, ms: u64) {
+        self.now += Duration::from_millis(ms);
+        self.settle();
+    }
+
+    pub fn connect(&mut self) -> StreamId {
+        self.process.streams_mut().connect(0).unwrap()
+    }
+
+    /// Sends as much as the process takes, and returns how much that is.
+    pub fn send(&mut self, stream: StreamId, text: &str) -> usize {
+        let mut sent = 0;
+        loop {
+            let count = self.process.streams_mut().send(stream, &text.as_bytes()[sent..]);
+            self.wait();
+            sent += count;
+            if count == 0 || sent == text.len() {
+                return sent;
+            }
+        }
+    }
+
+    pub fn receive(&mut self, stream: StreamId) -> String {
+        let mut all = Vec::new();
+        loop {
+            let before = all.len();
+            self.settle();
+            self.process.streams_mut().receive(stream, &mut |bytes| {
+                all.extend_from_slice(bytes);
+                bytes.len()
+            });
+            if all.len() == before {
+                return String::from_utf8(all).unwrap();
+            }
+        }
+    }
+
+    pub fn exchange(&mut self, stream: StreamId, mut text: &str) -> String {
+        let mut all = String::new();
+        loop {
+            let (sent, received) = (self.send(stream, text), self.receive(stream));
+            (text, all) = (&text[sent..], all + &received);
+            if text.is_empty() || sent + received.len() == 0 {
+                return all;
+            }
+        }
+    }
+
+    /// Sends text on a new connection, and returns what has come back so far.
+    pub fn ask(&mut self, text: &str) -> (StreamId, String) {
+        let stream = self.connect();
+        (stream, self.exchange(stream, text))
+    }
+
+    pub fn is_closed(&self, stream: StreamId) -> bool {
+        self.process.streams().is_finished(stream)
+    }
+
+    pub fn report(&self) -> String {
+        let log = String::from_utf8_lossy(self.process.log().read(0).1);
+        format!("{log}{:?}", self.process.stack_trace().collect::<Vec<_>>())
+    }
+}
+
+pub fn get(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nhost: a\r\n\r\n")
+}
+
+pub fn post(path: &str, length: usize) -> String {
+    format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n")
+}
