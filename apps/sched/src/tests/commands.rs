@@ -196,7 +196,10 @@ fn damaged_commands_and_snapshots_are_refused_or_leave_a_sound_state() {
     for (bytes, accepts) in uses {
         assert!(accepts(&mut state.clone(), &bytes));
         assert!(!accepts(&mut state.clone(), &[&bytes[..], &[0]].concat()));
-        assert!(!accepts(&mut state.clone(), &[&[3], &bytes[1..]].concat()), "a later format");
+        assert!(
+            !accepts(&mut state.clone(), &[&[bytes[0] + 1], &bytes[1..]].concat()),
+            "a later format"
+        );
         for place in 1..bytes.len() {
             let (mut copy, mut damaged) = (state.clone(), bytes.clone());
             assert!(!accepts(&mut copy, &bytes[..place]));
