@@ -112,9 +112,10 @@ impl Target {
             answer["changes"] = report.unwrap_or_default()["changes"].take();
             return show_dry_run(&answer, run.is_json);
         }
-        let starts_nothing = answer["revision"].is_null() && wanted.policy.replicas > 0;
-        if starts_nothing && status.is_some_and(|before| before.has_finished()) {
-            answer = self.restart(None)?;
+        if let Some(before) = status.filter(|_| answer["revision"].is_null()) {
+            for number in before.reruns(wanted.policy.replicas.into()) {
+                answer = self.restart(number)?;
+            }
         }
         self.conclude(Rollout::new(name, &wanted.template, &answer), report)
     }

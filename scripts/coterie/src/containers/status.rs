@@ -4,7 +4,7 @@ use launcher::cluster::api::{Answer, Nodes};
 use launcher::cluster::containers::problem;
 use serde_json::Value;
 
-use super::{document, rows};
+use super::{Replica, document, rows};
 
 const SUCCESS: &str = "exited with code 0";
 /// How the reasons begin for which the program is to blame, and not its node or an operator.
@@ -57,9 +57,17 @@ impl Status {
         self.problem().is_some() && self.current().count() < self.wanted()
     }
 
-    /// Whether it is a job whose replicas have all ended.
-    pub(super) fn has_finished(&self) -> bool {
-        !self.is_updating() && self.count(&["succeeded", "failed"]) >= self.wanted().max(1)
+    /// For a job that has finished and now has `wanted` replicas: those to restart, where `None` is all.
+    pub(super) fn reruns(&self, wanted: usize) -> Vec<Option<u16>> {
+        let ended = self.count(&["succeeded", "failed"]);
+        if self.is_updating() || ended < self.wanted().max(1) || wanted == 0 {
+            return Vec::new();
+        } else if wanted <= ended {
+            return vec![None];
+        }
+        // The additional ones have just started, and must not run twice.
+        let replicas = self.current().filter_map(|it| it["replica"].as_str()?.parse().ok());
+        replicas.map(|replica: Replica| replica.number).collect()
     }
 
     /// Whether a replica runs, and is not one that ends and starts again all the time.
@@ -115,7 +123,14 @@ mod tests {
         for exit in [code(0), Exit::NodeLost, Exit::LeaseLapsed, Exit::Operator] {
             assert_eq!(status("backing_off", exit).failure(true), None);
         }
-        let has_finished = |phase| status(phase, code(0)).has_finished();
-        assert_eq!(["succeeded", "failed", "backing_off"].map(has_finished), [true, true, false]);
+    }
+
+    #[test]
+    fn each_replica_of_a_finished_job_runs_once_more() {
+        let reruns = |phase| [0, 1, 2].map(|wanted| status(phase, Exit::Trap).reruns(wanted));
+        for phase in ["succeeded", "failed"] {
+            assert_eq!(reruns(phase), [vec![], vec![None], vec![Some(2)]]);
+        }
+        assert!(reruns("backing_off").concat().is_empty());
     }
 }

@@ -96,15 +96,29 @@ impl Apply {
         plan.roll_out(nodes).map_err(|error| {
             anyhow::anyhow!("{error:#}\nThe file is applied in part: no route has changed, and nothing is deleted")
         })?;
-        let mut result = self.send(nodes, manifest, false)?;
+        self.finish(nodes, manifest, &plan, &answer)
+    }
+
+    /// Changes the routes, and prunes. Returns the node's answer, with the changes that were `shown`.
+    fn finish(
+        &self,
+        nodes: &mut Nodes,
+        manifest: &Manifest,
+        plan: &Plan<'_>,
+        shown: &Value,
+    ) -> anyhow::Result<Value> {
+        let mut answer = self.send(nodes, manifest, false)?;
+        let mut changes = rows(shown, "changes").to_vec();
         if plan.prune(nodes)? {
             // Their replicas have kept their services from being pruned.
-            result = self.send(nodes, manifest, false)?;
+            answer = self.send(nodes, manifest, false)?;
+            self.show(&answer)?;
+            changes.extend_from_slice(rows(&answer, "changes"));
         }
-        for key in ["changes", "more", "removed"] {
-            answer.get(key).into_iter().for_each(|shown| result[key] = shown.clone());
-        }
-        Ok(result)
+        answer["result"] = json!(if changes.is_empty() { "unchanged" } else { "updated" });
+        (answer["more"], answer["removed"]) = (shown["more"].clone(), shown["removed"].clone());
+        answer["changes"] = changes.into();
+        Ok(answer)
     }
 
     /// An earlier run may have made the changes, and ended before its instances could stop.

@@ -108,6 +108,7 @@ impl Plan<'_> {
     /// Deletes what the file does not name. Returns whether that includes containers, which are gone then.
     pub(crate) fn prune(&self, nodes: &mut Nodes) -> anyhow::Result<bool> {
         let of_kind = |kind| self.deletions.iter().filter(move |it| it.0 == kind).map(|it| &it.1);
+        // Groups that name each other could not be deleted otherwise.
         for name in of_kind("group") {
             put(nodes, "groups", name.as_str(), &json!({}))?;
         }
