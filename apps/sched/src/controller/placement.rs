@@ -119,7 +119,7 @@ struct Rank {
     penalty: u32,
     ignores_advice: bool,
     /// The replicas of the same revision there, for `spread`.
-    peers: usize,
+    peers: u16,
     opens_node: bool,
     /// The slack once more, for `bin_pack`: a node that is not filled up may become empty by itself.
     gap: u64,
@@ -174,7 +174,7 @@ impl<'a> Choice<'a> {
         if self.strategy == SchedulingStrategy::BinPack {
             rank.gap = slack(host, free, self.needs);
         } else if self.strategy == SchedulingStrategy::Spread {
-            rank.peers = peers(host, &self.id.container, self.revision);
+            rank.peers = peers(host, &self.id.container, self.revision) as u16;
         }
         let gpus = if self.strategy == SchedulingStrategy::FirstFit {
             if !self.is_beaten_by(&rank) {
