@@ -121,8 +121,8 @@ impl<'a> Glue<'a> {
             size: self.export("adapter#memory.size")?,
             grow: self.export("adapter#memory.grow")?,
         };
-        let is_single_use = matches!(entry, Entry::Handler(_)) && self.joined.is_single_use();
-        let reset = is_single_use.then(|| self.joined.reset(self.initial_pages())).transpose()?;
+        let reset_pages = self.joined.reset_pages().filter(|_| matches!(entry, Entry::Handler(_)));
+        let reset = reset_pages.map(|_| self.joined.reset(self.initial_pages())).transpose()?;
         for id in std::mem::take(&mut self.wanted) {
             self.joined.function(id).code = match (self.joined.function(id).name, entry) {
                 ("handle", Entry::Handler(it)) | ("run", Entry::Command(it)) => {
@@ -130,7 +130,9 @@ impl<'a> Glue<'a> {
                 }
                 ("handle" | "run", _) => Code::None,
                 ("instantiate", _) => Code::Generated(std::mem::take(&mut self.joined.startup)),
-                ("is_single_use", _) => Code::Inline(I32Const(is_single_use.into())),
+                ("reset_pages", _) => {
+                    Code::Inline(I32Const(reset_pages.unwrap_or(u32::MAX) as i32))
+                }
                 ("reset", _) => reset.clone().map_or(Code::None, Code::Generated),
                 ("realloc", _) => Code::Generated(self.call_realloc()),
                 (name, _) => Code::Inline(self.instruction(name, sharing.base)?),

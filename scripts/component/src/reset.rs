@@ -1,4 +1,4 @@
-//! Puts a guest that can handle only one request back into its initial state.
+//! Puts a guest that is not made for many requests back into its initial state.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,14 @@ use wasm_encoder::Instruction::{self, I32Const};
 
 use crate::joined::{Instructions, Joined};
 
-/// Occurs in the data of StarlingMonkey, the engine of JavaScript components. It fails on a second request.
-const SINGLE_USE_MARKER: &[u8] = b"FetchEvent#respondWith";
+/// Engines that count on a new instance for each request: text that occurs in their data, and by how many
+/// pages they may grow before they are reset.
+const ENGINES: [(&str, u32); 2] = [
+    // StarlingMonkey, for JavaScript, fails on a second request.
+    ("FetchEvent#respondWith", 0),
+    // componentize-py leaks about the size of the body with each request.
+    ("componentize_py_runtime", 256),
+];
 
 /// The unit in which nodes allocate memory. They skip those that have not changed.
 const CHUNK_BYTES: usize = 4_096;
@@ -20,13 +26,16 @@ impl Joined<'_> {
         segments.filter_map(|(address, bytes)| Some(((*address)? as usize, &**bytes)))
     }
 
-    pub(crate) fn is_single_use(&self) -> bool {
-        let finder = memchr::memmem::Finder::new(SINGLE_USE_MARKER);
-        self.guest_data().any(|(_, bytes)| finder.find(bytes).is_some())
+    /// The growth in pages at which the guest is reset, if it needs that.
+    pub(crate) fn reset_pages(&self) -> Option<u32> {
+        ENGINES.into_iter().find_map(|(marker, pages)| {
+            let finder = memchr::memmem::Finder::new(marker);
+            self.guest_data().any(|(_, bytes)| finder.find(bytes).is_some()).then_some(pages)
+        })
     }
 
-    /// Code that restores the guest's globals and its first pages, and starts it again. That engine does not
-    /// change its tables.
+    /// Code that restores the guest's globals and its first pages, and starts it again. Those engines do not
+    /// change their tables.
     pub(crate) fn reset(&mut self, pages: u32) -> Result<Instructions> {
         let (chunks, data_index) = (Vec::from_iter(self.initial_chunks()?), self.data.len() as u32);
         let (mut code, mut copy, mut end) = (Vec::new(), Vec::new(), 0);

@@ -4,8 +4,8 @@
 unsafe extern "C" {
     /// Runs the guest's start functions.
     pub safe fn instantiate();
-    /// Whether the guest needs a `reset` after each request.
-    pub safe fn is_single_use() -> bool;
+    /// The guest needs a `reset` after a request once it has grown by this much.
+    pub safe fn reset_pages() -> u32;
     /// Restores the guest's globals and initial pages, and runs its start functions.
     pub safe fn reset();
     /// The guest's `wasi:cli/run`.

@@ -20,6 +20,10 @@ exports! { "adapter":
     "memory.grow"(pages: u32) -> u32 { grow_guest(pages).unwrap_or(u32::MAX) }
 }
 
+pub fn needs_reset() -> bool {
+    *GROWN_PAGES.get() >= joiner::reset_pages()
+}
+
 fn guest_pages() -> u32 {
     joiner::initial_pages() + *GROWN_PAGES.get()
 }

@@ -43,6 +43,15 @@ fn the_engine_for_javascript_starts_afresh_for_each_request() {
 
 #[test]
 #[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn only_the_engine_for_python_starts_afresh_when_it_has_grown() {
+    for (data, last) in [("componentize_py_runtime", 2), ("other", 302)] {
+        let answers = Node::start(&handler_with_data(data), &[]).ask(&get("/grow").repeat(4)).1;
+        assert_eq!(answers, [2, 102, 202, last].map(|it| ok(&format!("pages {it}"))).concat());
+    }
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
 fn bodies_stream_in_both_directions_with_trailers() {
     let mut node = start();
     let body: String = (0..200_000).map(|number| number.to_string()).collect();

@@ -63,7 +63,7 @@ pub fn serve() -> ! {
                 server.served = None;
                 server.connections.push(connection);
             });
-            if joiner::is_single_use() {
+            if memory::needs_reset() {
                 handles::clear();
                 memory::shrink_guest();
                 joiner::reset();
