@@ -67,7 +67,7 @@ fn run_beside(cluster: &Cluster, program: &str) -> Result<()> {
     expect_answer(cluster, "copy", "/", "3")?;
     cluster.fails(
         &["run", "shop", "--name", "large", "--memory", "512Mi"],
-        &["512 MiB", "--memory"],
+        &["512.0 MiB", "--memory"],
     )?;
     cluster.run(&["rm", "large"]).map(drop)
 }

@@ -33,7 +33,7 @@ pub fn cannot_hurt(world: &mut World) -> Result<()> {
 }
 
 fn never_accept(cluster: &Cluster) -> Result<()> {
-    cluster.fails(&worker("web", "--replicas 2 --deadline 3 hang"), &["listen"]).map(drop)
+    cluster.fails(&worker("web", "--replicas 2 --deadline 3 hang"), &["did not accept"]).map(drop)
 }
 
 fn exit_at_once(cluster: &Cluster) -> Result<()> {
