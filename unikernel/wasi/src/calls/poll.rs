@@ -81,10 +81,12 @@ impl Context<'_> {
                 require(reads, Errno::Again)?;
                 let waiting = streams.backlog(listener);
                 self.system.streams.note_waiting(listener);
+                self.system.streams.note_poll(None);
                 require(waiting > 0, Errno::Again).map(|()| (waiting, false))
             }
             Target::Stream(id) if reads => {
-                let (bytes, has_ended) = streams.readable(id)?;
+                self.system.streams.note_poll(Some(id));
+                let (bytes, has_ended) = self.system.streams.readable(id)?;
                 Ok((self.allowance(bytes)?, has_ended))
             }
             Target::Stream(id) => Ok((self.allowance(streams.writable(id)?)?, false)),

@@ -127,6 +127,9 @@ impl Context<'_> {
             Target::Directory { .. } => return Err(Errno::IsDir.into()),
             Target::Listener(_) => return Err(Errno::NotConn.into()),
             Target::Stream(id) if count > 0 => {
+                if descriptor.flags & NONBLOCK != 0 && vectors.done == 0 && !peeks {
+                    require(self.system.streams.admit_read(id), Errno::Again)?;
+                }
                 let count = self.allowance(count.min(self.system.streams.readable(id)?.0))?;
                 let bytes = self.system.streams.read(id, count, peeks)?;
                 self.system.meter.note_in(if peeks { 0 } else { count });

@@ -1,6 +1,7 @@
 //! Numbered byte streams between a process and its owner.
 
 mod causes;
+mod fairness;
 mod saving;
 
 use alloc::collections::VecDeque;
@@ -42,6 +43,8 @@ pub struct Streams {
     backlogs: [Option<u8>; WASI_LISTENERS_MAX],
     /// A bit for each listener on which the program has ever waited.
     pub(crate) awaited: u16,
+    /// Whether the program has ever polled a listener or a stream for input.
+    has_polled: bool,
     /// Whether the owner has done something that a blocked call may be waiting for.
     pub(crate) has_changed: bool,
     /// No stream before this position has anything to report.
@@ -75,6 +78,8 @@ struct Stream {
     is_reset: bool,
     /// The owner has been told that it is closed.
     is_released: bool,
+    /// Non-blocking reads since it was polled.
+    reads: u8,
     notices: Notices,
     turn: Turn,
 }
@@ -211,6 +216,7 @@ impl Streams {
             buffer_bytes: limits.stream_buffer_bytes,
             backlogs: core::array::from_fn(|listener| (listener < listeners).then_some(0)),
             awaited: 0,
+            has_polled: false,
             has_changed: false,
             first_notice: 0,
         }

@@ -19,7 +19,7 @@ impl Streams {
         for backlog in self.backlogs {
             s.flag(backlog.is_some());
         }
-        s.number(self.awaited.into());
+        s.number(self.awaited.into()).flag(self.has_polled);
         s.flag(self.has_changed).number(self.next_id).count(self.streams.len());
         for stream in &self.streams {
             s.number(stream.id).tag(match stream.holder {
@@ -32,7 +32,7 @@ impl Streams {
                 .ring(&stream.input)
                 .ring(&stream.output);
             s.flag(stream.has_input_ended).flag(stream.has_output_ended).flag(stream.is_deaf);
-            s.flag(stream.is_reset).flag(stream.is_released);
+            s.flag(stream.is_reset).flag(stream.is_released).tag(stream.reads);
         }
     }
 
@@ -44,6 +44,7 @@ impl Streams {
         // Otherwise a server shows itself when its call is entered next.
         if !l.is_version_2 {
             streams.awaited = l.count(u16::MAX.into(), "listeners") as u16;
+            streams.has_polled = l.flag();
         }
         (streams.has_changed, streams.next_id) = (l.flag(), l.counter());
         for _ in 0..l.count(2 * limits.streams, "streams") {
@@ -110,6 +111,7 @@ impl Stream {
             is_deaf: l.flag(),
             is_reset: l.flag(),
             is_released: l.flag(),
+            reads: if l.is_version_2 { 0 } else { l.tag() },
             turn: Default::default(),
             notices: Notices { open: true, readable: true, writable: true, awaits_credit: true },
         })

@@ -70,6 +70,28 @@ fn credit_in_both_directions() {
 }
 
 #[test]
+fn a_stream_that_is_always_ready_sends_an_event_loop_back_to_its_poll() {
+    let mut puppet = Puppet::moving(Limits::default());
+    let ((stream, fd), (other, blocking)) = (puppet.accept(NONBLOCK), puppet.accept(0));
+    for stream in [stream, other] {
+        puppet.process.streams_mut().send(stream, &[b'x'; 100]);
+    }
+    let expect = |puppet: &mut Puppet, fd, outcomes: &str| {
+        for outcome in outcomes.bytes() {
+            let expected = if outcome == b'-' { Err(AGAIN) } else { Ok(vec![outcome]) };
+            assert_eq!(puppet.read(fd, 1), expected, "{outcomes}");
+        }
+    };
+    // So far, it has no event loop.
+    expect(&mut puppet, fd, "xxxxxxxxxxxxx");
+    for outcomes in ["xxxxxxxx-", "xxxxxxxx----xxxxxxxx--"] {
+        assert_eq!(puppet.poll(&[[1, fd, 0, 0]]), Ok(1));
+        expect(&mut puppet, fd, outcomes);
+    }
+    expect(&mut puppet, blocking, "xxxxxxxxxxxxx");
+}
+
+#[test]
 fn peeking_and_waiting_for_all() {
     let mut puppet = Puppet::moving(Limits::default());
     let (stream, fd) = puppet.accept(0);
