@@ -226,6 +226,9 @@ pub(super) fn name_options(error: anyhow::Error) -> anyhow::Error {
             path.strip_prefix(field).is_some_and(|it| it.is_empty() || it.starts_with(['.', '[']))
         };
         match OPTIONS.iter().find(|(field, option)| is_it(*field) && !text.contains(option)) {
+            Some(("ports", _)) if text.contains("remove its") => {
+                format!("{path} (--no-port){rest}")
+            }
             Some((_, option)) => format!("{path} ({option}){rest}"),
             None => word.into(),
         }
@@ -272,6 +275,8 @@ mod tests {
             name_options(settings::parse(&body).unwrap_err().into()).to_string(),
             "update.surge (--surge): must not be 0 while update.unavailable (--unavailable) is 0"
         );
+        let advice = name_options(anyhow::anyhow!("remove its ports; see")).to_string();
+        assert_eq!(advice, "remove its ports (--no-port); see");
     }
 
     #[test]

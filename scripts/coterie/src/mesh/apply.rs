@@ -94,7 +94,8 @@ impl Apply {
             add_backends(nodes, manifest)?;
         }
         plan.roll_out(nodes).map_err(|error| {
-            anyhow::anyhow!("{error:#}\nThe file is applied in part: no route has changed, and nothing is deleted")
+            let state = "The file is applied in part: no route has changed, and nothing is deleted";
+            anyhow::anyhow!("{error:#}\n{state}")
         })?;
         self.finish(nodes, manifest, &plan, &answer)
     }

@@ -28,8 +28,8 @@ const NAMED_MAX: usize = 10;
 pub struct Drain {
     /// The number of the node
     node: String,
-    /// After this time, close its connections, and fail if replicas are left (default: 60, after the jobs that
-    /// may not move have finished)
+    /// After this time, close its connections, and fail if replicas are left (default: 60, after the jobs
+    /// that may not move have finished)
     #[arg(long = "wait", value_name = "SECONDS", value_parser = amount(Unit::SECONDS))]
     wait_s: Option<u32>,
     /// End the draining
@@ -47,7 +47,8 @@ pub struct Drain {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(in crate::cluster) struct DrainPolicy {
     /// How long to wait for replicas and connections to leave a node
-    #[arg(long = "wait", value_name = "SECONDS", default_value_t = WAIT_DEFAULT_S, value_parser = amount(Unit::SECONDS))]
+    #[arg(long = "wait", value_name = "SECONDS", default_value_t = WAIT_DEFAULT_S)]
+    #[arg(value_parser = amount(Unit::SECONDS))]
     wait_s: u32,
     /// Go on even if replicas or the last copy of an image are lost
     #[arg(long = "force")]
