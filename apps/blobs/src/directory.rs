@@ -5,7 +5,7 @@
 //!         CRC-32C of all that (u32)
 //! ```
 //!
-//! A blob of more than 16 MiB lists its blocks in one further block, its *list*. In their place, the entry has
+//! A blob of more than 16 MiB lists its blocks in a further block, its *list*. In their place, the entry has
 //! the number of that block (u16) and the CRC-32C of the list (u32). Release 0.2.0 takes it for a free entry.
 //!
 //! Integers are little-endian. Any other content is a free entry, so a partition needs no formatting. The

@@ -19,7 +19,7 @@ impl Node {
         !self.slices.is_empty()
     }
 
-    /// Lets a service work after the iteration that began at `now` and `took` so long, until there is input or
+    /// Lets a service work after the iteration that began at `now` and `took` so long, until input comes or
     /// the node is `due`. However busy the node is, the service gets half as much time as the iteration, up
     /// to a whole slice. Outputs may follow.
     #[inline(never)]
@@ -39,7 +39,7 @@ impl Node {
         self.pending = Pending::Anything;
     }
 
-    /// For callers without a running clock: [`Node::handle_deadline`], and a slice of a fixed number of steps.
+    /// For callers without a running clock: [`Node::handle_deadline`], and a slice of fixed length.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.handle_deadline(now);
         let clock = Cell::new(SIMULATED_STEP);

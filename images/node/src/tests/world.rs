@@ -129,6 +129,18 @@ impl World {
         self.node = boot("", true, &self.packets, self.now);
     }
 
+    /// Flips a bit wherever the disk of node 1 has these bytes, and returns how often.
+    pub(crate) fn corrupt(&mut self, bytes: &[u8]) -> usize {
+        let all = store::Partition { kind: store::Kind::IMAGES, first: 0, sectors: u64::MAX };
+        self.disk.corrupt(all, bytes)
+    }
+
+    /// Time passes while no machine runs. Returns the time after that.
+    pub(crate) fn pause_ms(&mut self, millis: u64) -> Instant {
+        self.now += Duration::from_millis(millis);
+        self.now
+    }
+
     pub(crate) fn now(&self) -> Instant {
         self.now
     }

@@ -1,5 +1,7 @@
 //! When a replica is ready, when it is restarted, and what the logs say then.
 
+use service::Service;
+
 use super::*;
 
 const HANG: &str = "(loop br 0)";
@@ -84,7 +86,9 @@ fn a_replica_that_hangs_is_restarted_if_its_check_says_so() {
         [(None, Some(3), 1), (None, Some(3), 40), (Some("/c"), Some(3), 1), (Some("/c"), None, 1)]
     {
         let mut world = World::with_containers();
-        let check = json!({ "path": path, "restart_after": restart_after, "interval_ms": 100, "timeout_ms": 100 });
+        let check = json!({
+            "path": path, "restart_after": restart_after, "interval_ms": 100, "timeout_ms": 100,
+        });
         run(&mut world, "web", &server_with(200, "v1", "", &hang), slow(json!({ "check": check })));
         world.pass_ms(1_000);
         assert_eq!(status(&mut world, "web", "replicas")["restarts"], 0, "{check}");
@@ -174,4 +178,47 @@ fn without_a_majority_a_replica_may_keep_serving_but_cannot_use_the_store() {
     world.is_cut_off = false;
     world.pass_ms(5_000);
     assert_eq!(ask(&mut world, "kept", 6), ["00"; 6]);
+}
+
+#[test]
+fn a_damaged_image_does_not_start_whether_or_not_it_is_valid() {
+    for damaged in [&b"\0asm"[..], b"200 OK"] {
+        let mut world = World::with_containers();
+        succeed(&mut world, "PUT", "/v1/images/web", &padded(server(200, "v1"), 40_000));
+        assert_eq!(world.corrupt(damaged), 1);
+        succeed(&mut world, "PUT", "/v1/containers/web", br#"{"image":"web"}"#);
+        let log = log(&mut world, "web");
+        assert!(log.contains("cannot start") && log.contains("is damaged"), "{log}");
+    }
+}
+
+#[test]
+fn a_program_without_a_lease_costs_no_time_and_goes_on_when_that_is_renewed() {
+    let mut world = World::with_containers();
+    let check = json!({ "path": "/", "restart_after": 1 });
+    run(&mut world, "web", &server(200, "v1"), json!({ "check": check }));
+    run(&mut world, "spin", &server_with(200, "v1", HANG, ""), slow(json!({})));
+    while world.node.wants_slice() {
+        world.step();
+    }
+    let now = world.pause_ms(6_000);
+    let service = world.node.service_mut::<containers_service::Containers>().unwrap();
+    assert!(!service.scheduler().has_lease(now));
+    // The node is bypassed, so the renewal is lost.
+    service.handle_event(service::Event::Paused(base::Instant::ORIGIN), now);
+    service.handle_timeout(now);
+    let mut slices = 0;
+    while let Some(effect) = service.poll_effect(now) {
+        if let service::Effect::WantSlice = effect {
+            slices += 1;
+            assert!(slices <= 2, "it keeps asking");
+            let (min, max) = Default::default();
+            let slice = service::Slice { elapsed: &|| max, has_input: &|| false, min, max };
+            service.handle_event(service::Event::Slice(slice), now);
+        }
+    }
+    world.pass_ms(1_000);
+    assert_eq!(ask(&mut world, "web", 1), ["v1"]);
+    let status = get(&mut world, "/v1/schedule");
+    assert_eq!([&status["lapses"], &status["starts"]], [1, 2]);
 }
