@@ -78,7 +78,7 @@ impl Value {
         }
     }
 
-    /// Its bits, extended with zeros; of a vector, the low half. This is how the stack and the globals hold it.
+    /// Its bits, extended with zeros; of a vector, the low half. This is how a slot holds it.
     pub fn to_bits(self) -> u64 {
         match self {
             Value::I32(value) => u64::from(value as u32),

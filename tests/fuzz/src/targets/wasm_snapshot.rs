@@ -10,16 +10,22 @@ use wasm::{Instance, Module, Stop, Trap};
 
 use super::wasm_module::{LIMITS, restorer_with_chunks, run_until};
 
-/// It has calls of each kind, and each instruction that proceeds in steps.
-const PROGRAM: &[u8] = include_bytes!("../../seeds/wasm_module/everything");
+/// The first has calls of each kind, and each instruction that proceeds in steps.
+const PROGRAMS: [&[u8]; 2] = [
+    include_bytes!("../../seeds/wasm_module/everything"),
+    include_bytes!("../../seeds/wasm_module/vectors_and_exceptions"),
+];
 
 /// The versions and the module's identity, which are compared as a whole.
 const HEADER_BYTES: usize = 52;
 
 pub(super) fn run(bytes: &[u8]) {
-    thread_local!(static MODULE: Rc<Module> = Rc::new(Module::translate(PROGRAM, &LIMITS).unwrap()));
+    thread_local! {
+        static MODULES: [Rc<Module>; 2] = PROGRAMS.map(|it| Rc::new(Module::translate(it, &LIMITS).unwrap()));
+    }
     let Some((fuel, changes)) = bytes.split_first_chunk() else { return };
-    let mut original = Instance::new(MODULE.with(Rc::clone), LIMITS).unwrap();
+    let module = MODULES.with(|modules| modules[usize::from(fuel[1] >> 7)].clone());
+    let mut original = Instance::new(module, LIMITS).unwrap();
     run_until(&mut original, u64::from(u16::from_le_bytes(*fuel)) % 4_096);
     let mut record = original.save_state().unwrap();
     record.truncate(record.len() - DIGEST_BYTES);

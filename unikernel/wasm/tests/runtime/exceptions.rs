@@ -24,7 +24,10 @@ fn each_form_of_handler_catches_its_tags_and_passes_on_the_others() {
         ("try (result i32) RAISE end", [0, UNCAUGHT, UNCAUGHT, UNCAUGHT]),
         ("try (result i32) RAISE catch $a catch $b drop i32x4.extract_lane 3 end", [0, 10, 20, UNCAUGHT]),
         ("local.get 0 try (result i32) RAISE catch $a catch_all i32.const 30 end i32.add", [0, 11, 32, 33]),
-        ("local.get 0 try (param i32) (result i32) call $raise catch $a br 0 end", [0, 10, UNCAUGHT, UNCAUGHT]),
+        (
+            "local.get 0 try (param i32) (result i32) call $raise catch $a br 0 end",
+            [0, 10, UNCAUGHT, UNCAUGHT],
+        ),
         // A handler is not covered by its own `try`.
         ("try (result i32) RAISE catch $a throw $c catch $c i32.const 30 end", [0, UNCAUGHT, UNCAUGHT, 30]),
         (
@@ -43,8 +46,8 @@ fn each_form_of_handler_catches_its_tags_and_passes_on_the_others() {
         ),
         ("try (result i32) try delegate 1 RAISE catch $a end", [0, 10, UNCAUGHT, UNCAUGHT]),
         (
-            "(block (result v128 i32 exnref) (try_table (catch $a 1) (catch_ref $b 0) RAISE return) unreachable)
-             drop drop i32x4.extract_lane 3",
+            "(block (result v128 i32 exnref) (try_table (catch $a 1) (catch_ref $b 0) RAISE return)
+             unreachable) drop drop i32x4.extract_lane 3",
             [0, 10, 20, UNCAUGHT],
         ),
     ];

@@ -20,7 +20,7 @@ pub(super) enum Location {
     /// The slot of a local that has not changed since.
     Local(u16),
     Constant(u64),
-    /// Not computed yet: a sum in 32 bits. The slot is its own, or that of a local that has not changed since.
+    /// Not computed yet: a sum in 32 bits. The slot is its own, or that of an unchanged local.
     Sum {
         slot: u8,
         addend: u32,
