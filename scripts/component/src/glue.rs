@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
+use wasm::{INITIAL_DATA_END, PAGE_BYTES};
 use wasm_encoder::Instruction::{self, Call, GlobalGet, GlobalSet, I32Const, LocalGet};
 use wasm_encoder::{BlockType, EntityType, MemArg, MemArgTarget};
 
@@ -122,7 +123,13 @@ impl<'a> Glue<'a> {
             grow: self.export("adapter#memory.grow")?,
         };
         let reset_pages = self.joined.reset_pages().filter(|_| matches!(entry, Entry::Handler(_)));
-        let reset = reset_pages.map(|_| self.joined.reset(self.initial_pages())).transpose()?;
+        let reset = reset_pages.map(|_| self.joined.reset());
+        ensure!(
+            reset.is_none() || u64::from(pages) * PAGE_BYTES <= INITIAL_DATA_END,
+            "the component starts with {} MiB, and the limit is {}: create less at the top of its script",
+            pages.div_ceil(16),
+            INITIAL_DATA_END >> 20
+        );
         for id in std::mem::take(&mut self.wanted) {
             self.joined.function(id).code = match (self.joined.function(id).name, entry) {
                 ("handle", Entry::Handler(it)) | ("run", Entry::Command(it)) => {

@@ -192,7 +192,7 @@ impl Container {
 
     fn begin_call(&mut self, input: &mut Input<'_>) {
         let (name, shape) = match input.u8() {
-            choice @ ..46 => (testing::functions().nth(choice.into()).unwrap().0, "dbffrsfr"),
+            choice @ ..47 => (testing::functions().nth(choice.into()).unwrap().0, "dbffrsfr"),
             choice @ 201..246 => LINK_SHAPES[usize::from(choice) % LINK_SHAPES.len()],
             choice => SHAPES[usize::from(choice) % SHAPES.len()],
         };

@@ -91,7 +91,7 @@ impl Program {
         let mut imports = Vec::with_capacity(module.imports().len());
         for import in module.imports() {
             let index = FUNCTIONS.iter().position(|function| function.name == import.name);
-            let Some(index) = index.filter(|_| import.module == INTERFACE) else {
+            let Some(index) = index.filter(|it| import.module == FUNCTIONS[*it].module) else {
                 let (module, name) = (import.module.into(), import.name.into());
                 return Err(ProgramError::UnknownImport { module, name });
             };

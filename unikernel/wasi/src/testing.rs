@@ -15,7 +15,6 @@ use wasm::{Chunks, Module};
 
 use crate::calls::FUNCTIONS;
 use crate::files::write_leb128;
-use crate::program::INTERFACE;
 use crate::{Limits, Process, Program, Restorer};
 
 /// The size of the puppet's memory.
@@ -44,7 +43,7 @@ pub fn puppet_binary() -> Vec<u8> {
         types.extend(if function.returns() { &[1, 0x7f][..] } else { &[0] });
         body.extend([0x10, index]);
         body.extend(if function.returns() { &[0x36, 2, 0, 0x0b][..] } else { &[0x00, 0x0b] });
-        append_sized(&mut imports, INTERFACE.as_bytes());
+        append_sized(&mut imports, function.module.as_bytes());
         append_sized(&mut imports, function.name.as_bytes());
         imports.extend([0, index]);
     }

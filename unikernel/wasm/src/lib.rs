@@ -47,7 +47,7 @@ pub use error::{Problem, Proposal, TranslateError};
 pub use fuel::FUEL_OVERDRAFT_MAX;
 pub use instance::{CallError, Extern, Instance, InstantiateError, LinkedModule, StackFrame, Stop};
 pub use limits::Limits;
-pub use memory::{CHUNK_BYTES, Chunks, Memory, PAGE_BYTES, chunk_checksum};
+pub use memory::{CHUNK_BYTES, Chunks, INITIAL_DATA_END, Memory, PAGE_BYTES, chunk_checksum};
 pub use module::{Export, FILES_SECTION, Import, Module};
 pub use snapshot::{Restorer, SnapshotError};
 pub use translate::Translator;

@@ -18,6 +18,9 @@ pub const CHUNK_BYTES: usize = 4_096;
 /// The unit in which WebAssembly counts memory.
 pub const PAGE_BYTES: u64 = 65_536;
 
+/// Data beyond this address is copied into each instance, so that the image's table of chunks stays small.
+pub const INITIAL_DATA_END: u64 = 256 << 20;
+
 /// The most pages that 32 bits can address.
 pub(crate) const PAGES_MAX: u32 = 65_536;
 
@@ -148,6 +151,18 @@ impl Memory {
             bytes = rest;
         }
         Ok(())
+    }
+
+    /// Puts the module's initial data, or zeros, back into the first written chunk among these, and returns its
+    /// index. Data beyond [`INITIAL_DATA_END`] is not known here.
+    pub fn reset_chunk(&mut self, mut indices: Range<usize>) -> Option<usize> {
+        let index = indices.find(|index| self.written(*index).is_some())?;
+        let initial = *self.initial(index).unwrap_or(&ZEROS);
+        // One that is the same need not be sent again in a migration.
+        if *self.written(index)? != initial {
+            *self.written_mut(index)? = initial;
+        }
+        Some(index)
     }
 
     pub(crate) fn pages(&self) -> u32 {

@@ -6,7 +6,7 @@ unsafe extern "C" {
     pub safe fn instantiate();
     /// The guest needs a `reset` after a request once it has grown by this much.
     pub safe fn reset_pages() -> u32;
-    /// Restores the guest's globals and initial pages, and runs its start functions.
+    /// Restores the guest's globals, and runs its start functions.
     pub safe fn reset();
     /// The guest's `wasi:cli/run`.
     pub safe fn run() -> u32;

@@ -52,11 +52,19 @@ fn grow_guest(pages: u32) -> Option<u32> {
     Some(old)
 }
 
-/// Takes back the pages by which the guest has grown.
-pub fn shrink_guest() {
+#[link(wasm_import_module = "coterie")]
+unsafe extern "C" {
+    fn memory_reset(pages: u32) -> u32;
+}
+
+/// Restores the guest's initial pages, and takes back those by which it has grown.
+pub fn reset_guest() {
     let pages = core::mem::take(&mut *GROWN_PAGES.get());
     // SAFETY: they are below the adapter.
-    unsafe { joiner::fill(joiner::initial_pages() * PAGE_BYTES, 0, pages * PAGE_BYTES) };
+    unsafe {
+        memory_reset(joiner::initial_pages());
+        joiner::fill(joiner::initial_pages() * PAGE_BYTES, 0, pages * PAGE_BYTES);
+    }
 }
 
 /// Where a value of the adapter is in the joined memory, until the guest runs again.

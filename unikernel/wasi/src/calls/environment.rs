@@ -1,8 +1,10 @@
-//! Arguments, environment, clocks and randomness.
+//! Arguments, environment, clocks, randomness and the initial memory.
 
 use alloc::vec::Vec;
 
-use super::{Arguments, Context, Halt, Outcome};
+use wasm::{CHUNK_BYTES, PAGE_BYTES};
+
+use super::{ALLOCATION_FUEL, Arguments, Context, Halt, Outcome};
 use crate::errno::Errno;
 use crate::heap;
 
@@ -96,4 +98,16 @@ pub(super) fn random_get(
     context.write(buffer + done, &bytes)?;
     context.system.call.progress = done + bytes.len() as u64;
     if context.system.call.progress < length { Err(Halt::Continue) } else { Ok(0) }
+}
+
+/// Restores the first pages of the memory. A step looks at up to 256 chunks, and resets at most one.
+pub(super) fn memory_reset(context: &mut Context<'_>, [pages, ..]: Arguments) -> Outcome<u64> {
+    context.check(0, pages * PAGE_BYTES)?;
+    let count = (pages * PAGE_BYTES) as usize / CHUNK_BYTES;
+    let start = count.min(context.system.call.progress as usize);
+    let end = count.min(start + 256);
+    let done = context.memory.reset_chunk(start..end).map_or(end, |index| index + 1);
+    context.charge(ALLOCATION_FUEL as usize);
+    context.system.call.progress = done as u64;
+    if done < count { Err(Halt::Continue) } else { Ok(0) }
 }

@@ -1,13 +1,15 @@
-//! All functions of WASI preview 1.
+//! All functions of WASI preview 1, and one of our own.
 
 use wasm::{FuncType, ValType};
 
 use super::{Arguments, Context, Halt, Outcome};
 use super::{descriptors, directories, environment, metadata, names, paths, poll, transfer};
 use crate::errno::Errno;
+use crate::program::INTERFACE;
 use crate::rights::{self, Rights};
 
 pub(crate) struct Function {
+    pub(crate) module: &'static str,
     pub(crate) name: &'static str,
     /// A letter for each parameter: `i` and `I` are integers of 32 and 64 bits. A digit is the address of a
     /// result with that many bytes; the first one receives the value that the body returns.
@@ -22,10 +24,10 @@ const fn function(
     parameters: &'static str,
     body: fn(&mut Context<'_>, Arguments) -> Outcome<u64>,
 ) -> Function {
-    Function { name, parameters: parameters.as_bytes(), rights: 0, body }
+    Function { module: INTERFACE, name, parameters: parameters.as_bytes(), rights: 0, body }
 }
 
-pub(crate) static FUNCTIONS: [Function; 46] = [
+pub(crate) static FUNCTIONS: [Function; 47] = [
     function("args_get", "ii", environment::args_get),
     function("args_sizes_get", "44", environment::args_sizes_get),
     function("clock_res_get", "i8", environment::clock_res_get),
@@ -77,6 +79,7 @@ pub(crate) static FUNCTIONS: [Function; 46] = [
     function("sock_recv", "iiii42", transfer::sock_recv),
     function("sock_send", "iiii4", transfer::sock_send),
     function("sock_shutdown", "ii", descriptors::sock_shutdown).needs(rights::SHUTDOWN),
+    Function { module: "coterie", ..function("memory_reset", "i", environment::memory_reset) },
 ];
 
 fn unsupported(context: &mut Context<'_>, _: Arguments) -> Outcome<u64> {

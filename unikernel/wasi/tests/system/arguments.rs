@@ -88,8 +88,8 @@ fn assert_unchanged(mut puppet: Puppet) {
 
 #[test]
 fn bad_addresses_and_descriptors() {
-    // The others are `proc_raise`, `proc_exit` and `sched_yield`.
-    assert_eq!(CALLS.len() + 3, testing::functions().len());
+    // The others are `memory_reset`, `proc_raise`, `proc_exit` and `sched_yield`.
+    assert_eq!(CALLS.len() + 4, testing::functions().len());
     let program = program();
     for (name, arguments, addresses) in CALLS {
         let expected = (*name == "path_readlink").then_some(INVAL);

@@ -150,11 +150,7 @@ impl Instance {
         let (piece, is_last) = self.advance(length, CHUNK_BYTES as u32 - offset);
         let (memory, fuel) = (self.memory_mut(), fuel::bytes(piece.len()));
         let touched = memory.touched_chunks();
-        let (address, bytes) = (to.wrapping_add(piece.start as u32), &bytes[piece]);
-        // A program that resets its memory should not pay for chunks that have not changed.
-        if memory.slices(address, bytes.len() as u32)?.ne([bytes]) {
-            memory.write(address, bytes)?;
-        }
+        memory.write(to.wrapping_add(piece.start as u32), &bytes[piece])?;
         Ok(Step { is_last, fuel: fuel + (memory.touched_chunks() - touched) * fuel::CHUNK })
     }
 

@@ -6,12 +6,9 @@ use super::reader::Reader;
 use super::{Expect, Parser, Result};
 use crate::error::Problem::{Invalid, Malformed, TypeMismatch};
 use crate::heap;
-use crate::memory::{CHUNK_BYTES, PAGE_BYTES};
+use crate::memory::{CHUNK_BYTES, INITIAL_DATA_END, PAGE_BYTES};
 use crate::module::{Constant, Mode, Segment, Span};
 use crate::types::ValType;
-
-/// Data beyond this address is copied into each instance, so that the image's table of chunks stays small.
-const IMAGE_END: u64 = 64 << 20;
 
 /// Up to this many data segments all get an entry, because records of snapshots have a flag for each.
 const ALL_LISTED_MAX: usize = 16_384;
@@ -102,7 +99,7 @@ impl Parser {
     /// Where in the image an active segment goes, unless each instance has to copy it.
     fn address_in_image(&mut self, offset: Constant, length: usize) -> Result<Option<usize>> {
         let pages = self.module.memory.ok_or(Invalid("unknown memory"))?.min;
-        let end = IMAGE_END.min(u64::from(pages) * PAGE_BYTES);
+        let end = INITIAL_DATA_END.min(u64::from(pages) * PAGE_BYTES);
         match offset {
             Constant::Bits(address) if self.is_image_open && address + length as u64 <= end => {
                 Ok(Some(address as usize))

@@ -78,13 +78,13 @@ fn segments_that_are_copied_at_the_start_use_fuel() {
     let (data, elements) = ("x".repeat(1 << 18), "0 ".repeat(20_000));
     // Data at such a high address is not in the module's image.
     let text = format!(
-        "(module (func) (memory 2000) (table 20000 funcref)
-            (data (i32.const 100000000) \"{data}\") (elem (i32.const 0) {elements}))"
+        "(module (func) (memory 5000) (table 20000 funcref)
+            (data (i32.const 300000000) \"{data}\") (elem (i32.const 0) {elements}))"
     );
     let limits = Limits { memory_bytes: 1 << 30, ..Limits::default() };
     let mut instance = Instance::new(module(&text), limits).unwrap();
     assert!(finish_in_slices(&mut instance, 1) > 64 + 20_000 / 256);
-    let copied = instance.memory().slices(100_000_000, 1 << 18).unwrap();
+    let copied = instance.memory().slices(300_000_000, 1 << 18).unwrap();
     assert!(copied.flatten().all(|byte| *byte == b'x'));
 }
 

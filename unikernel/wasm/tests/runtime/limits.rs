@@ -96,14 +96,3 @@ fn table_elements() {
     let grown = [-1, 600, 599, 1, 0].map(|count| call(&mut instance, "grow", &[count]).unwrap());
     assert_eq!(grown, [-1, -1, 1, -1, 600]);
 }
-
-#[test]
-fn initialising_memory_with_what_it_has_touches_nothing() {
-    let text = r#"(module (memory 1) (data (i32.const 4094) "same") (data "samesalt")
-        (func (export "init") (param i32) (memory.init 1 (i32.const 4094) (local.get 0) (i32.const 4))))"#;
-    let mut instance = instance(text, Limits::default());
-    let touched = [0, 4].map(|from| {
-        call(&mut instance, "init", &[from]).map(|_| instance.memory().touched_bytes())
-    });
-    assert_eq!(touched, [Ok(0), Ok(4_096)]);
-}

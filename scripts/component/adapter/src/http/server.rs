@@ -65,7 +65,7 @@ pub fn serve() -> ! {
             });
             if memory::needs_reset() {
                 handles::clear();
-                memory::shrink_guest();
+                memory::reset_guest();
                 joiner::reset();
             }
         }
