@@ -176,7 +176,9 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         Mobility::Now if departures >= DEPARTURES_MAX || !slice.may_migrate(state) => {
             return done(Departure::Queued);
         }
-        Mobility::Never if is_job_at_work(replica, revision) => return done(Departure::Finishes),
+        Mobility::Never if is_job_at_work(container, replica, revision) => {
+            return done(Departure::Finishes);
+        }
         Mobility::Never if !state.may_evict_after(id, &slice.stopped()) => {
             return done(Departure::Protected);
         }
@@ -208,8 +210,10 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
     }
 }
 
-fn is_job_at_work(replica: &Replica, revision: &Revision) -> bool {
+/// A server does not end by itself, whatever its policy for restarts.
+fn is_job_at_work(container: &Container, replica: &Replica, revision: &Revision) -> bool {
     revision.template.restart != RestartPolicy::Always
+        && !container.must_listen(revision)
         && matches!(replica.phase, Phase::Running | Phase::Healthy)
 }
 

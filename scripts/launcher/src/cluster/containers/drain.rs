@@ -20,6 +20,8 @@ use crate::{file, interrupt, script};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(50);
 const WAIT_DEFAULT_S: u32 = 60;
+/// Without `--wait`, jobs get this time first. Some never end.
+const JOBS_WAIT_S: u32 = 3_600;
 /// An error names at most this many replicas and images.
 const NAMED_MAX: usize = 10;
 
@@ -28,8 +30,8 @@ const NAMED_MAX: usize = 10;
 pub struct Drain {
     /// The number of the node
     node: String,
-    /// After this time, close its connections, and fail if replicas are left (default: 60, after the jobs
-    /// that may not move have finished)
+    /// After this time, close its connections, and fail if replicas are left (default: 60, after up to an
+    /// hour for jobs that may not move)
     #[arg(long = "wait", value_name = "SECONDS", value_parser = amount(Unit::SECONDS))]
     wait_s: Option<u32>,
     /// End the draining
@@ -161,7 +163,8 @@ pub fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
     }
     interrupt::watch()?;
     let undo = target.command("drain", " --undo");
-    let (jobs_s, wait_s) = command.wait_s.map_or((u32::MAX, WAIT_DEFAULT_S), |wait_s| (0, wait_s));
+    let (jobs_s, wait_s) =
+        command.wait_s.map_or((JOBS_WAIT_S, WAIT_DEFAULT_S), |wait_s| (0, wait_s));
     let mut status = target
         .wait(jobs_s, |status| job(status).is_none())
         .and_then(|_| target.wait(wait_s, is_empty))

@@ -105,6 +105,7 @@ fn a_restart_rolls_without_a_gap_or_concerns_one_replica() {
 fn a_job_runs_again_and_a_drain_lets_it_finish() {
     let mut job = container("job", 1);
     (job.template.restart, job.policy.is_movable) = (RestartPolicy::Never, false);
+    (job.template.ports, job.template.check) = (Vec::new(), None);
     let mut world = troubled(container("good", 0));
     world.put(job);
     world.run_for(4_000);
@@ -124,6 +125,18 @@ fn a_job_runs_again_and_a_drain_lets_it_finish() {
     );
     assert!(explain::drain(&world.log.state, second.node).unwrap().is_done());
     assert_eq!(world.log.state.containers()["web"].previous.unwrap().origin, first.origin);
+}
+
+#[test]
+fn a_drain_does_not_wait_for_a_server_to_end() {
+    let mut server = container("good", 1);
+    (server.template.restart, server.policy.is_movable) = (RestartPolicy::OnFailure, false);
+    let mut world = troubled(server);
+    let node = world.web().replicas[0].1.node;
+    world.commit(Command::Cordon { node, is_cordoned: true }.encode()).unwrap();
+    world.run_for(8_000);
+    assert!(explain::drain(&world.log.state, node).unwrap().is_done());
+    assert_eq!(world.web().ready, 1);
 }
 
 #[test]
