@@ -113,10 +113,11 @@ pub fn share_memory(world: &mut World) -> Result<()> {
     require_guests()?;
     let cluster = &world.boot(&[])?;
     let (whole, full) = (sizes::capacity(cluster)?, fill(cluster, 0)?);
-    cluster.run_guest("faults", "hog", "--no-port --replicas 0")?;
+    // Under another name, because an update to a program that is killed would be rolled back.
+    cluster.run_guest("faults", "faults", "--no-port --replicas 0")?;
     let resources = json!({ "memory_bytes": HOG_BYTES, "cpu_millis": 500 });
     let hog =
-        json!({ "image": "hog", "arguments": ["hog"], "replicas": 3, "resources": resources });
+        json!({ "image": "faults", "arguments": ["hog"], "replicas": 3, "resources": resources });
     cluster.put_container("hog", &hog)?;
     cluster.prints(&["ps"], &["3 lack memory"])?;
 
