@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 
 use base::limits::{
     CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
-    WASI_FILES_MAX_BYTES, WASI_INODES_MAX, WASI_STREAMS_DEFAULT,
+    WASI_DESCRIPTORS_DEFAULT, WASI_FILES_MAX_BYTES, WASI_INODES_MAX, WASI_STREAMS_DEFAULT,
 };
 use sched::ResourceRequirement;
 use wasi::{Rate, StartError};
@@ -24,6 +24,8 @@ const RESERVED_FACTOR: u64 = 256;
 const RESERVED_MIN_BYTES: u64 = 32 << 20;
 /// A program may create a file for each KiB of its memory, and at least so many.
 const INODES_MIN: usize = 256;
+/// A program can poll so many streams of both directions, for reading and writing, in one call.
+const STREAMS_MAX: usize = 250;
 
 pub(super) const RAISE_MEMORY: &str = "raise --memory (resources.memory_bytes)";
 
@@ -62,6 +64,10 @@ pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
         |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
     let (memory, defaults) = (resources.memory_bytes, wasm::Limits::default());
     let stack_bytes = stack_bytes(memory) as u32;
+    // Clients must not be able to push a program over its limit: with full buffers, they take a quarter.
+    // Programs that are large enough for more than the default also spend more on each.
+    let most = memory as usize / (8 * CONTAINER_STREAM_BUFFER_BYTES);
+    let streams = most.clamp(1, (most / 2).clamp(WASI_STREAMS_DEFAULT, STREAMS_MAX));
     wasi::Limits {
         runtime: wasm::Limits {
             memory_bytes: memory.saturating_mul(RESERVED_FACTOR).clamp(RESERVED_MIN_BYTES, 1 << 32),
@@ -73,13 +79,28 @@ pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
         },
         cpu: rate(resources.cpu_millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI)),
         bandwidth: rate(resources.bandwidth_bytes_per_second),
-        // Clients must not be able to push a program over its limit: with full buffers, they take a quarter.
-        streams: (memory as usize / (8 * CONTAINER_STREAM_BUFFER_BYTES))
-            .clamp(1, WASI_STREAMS_DEFAULT),
+        streams,
+        descriptors: WASI_DESCRIPTORS_DEFAULT.max(4 * streams),
         stream_buffer_bytes: CONTAINER_STREAM_BUFFER_BYTES,
         file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
         inodes: (memory as usize / 1_024).clamp(INODES_MIN, WASI_INODES_MAX),
         log_bytes: CONTAINER_LOG_BYTES,
         ..wasi::Limits::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_replica_has_more_connections() {
+        for (kib, streams) in
+            [(1, 1), (1_024, 32), (4_096, 64), (4_160, 65), (16_000, 250), (1 << 30, 250)]
+        {
+            let limits = limits_of(&ResourceRequirement::new(1, kib << 10, 1));
+            assert_eq!(limits.streams, streams, "{kib} KiB");
+            assert!(limits.descriptors > 2 * streams + 100);
+        }
     }
 }
