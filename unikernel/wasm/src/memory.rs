@@ -153,8 +153,8 @@ impl Memory {
         Ok(())
     }
 
-    /// Puts the module's initial data, or zeros, back into the first written chunk among these, and returns its
-    /// index. Data beyond [`INITIAL_DATA_END`] is not known here.
+    /// Puts the module's initial data, or zeros, back into the first written chunk among these, and returns
+    /// its index. Data beyond [`INITIAL_DATA_END`] is not known here.
     pub fn reset_chunk(&mut self, mut indices: Range<usize>) -> Option<usize> {
         let index = indices.find(|index| self.written(*index).is_some())?;
         let initial = *self.initial(index).unwrap_or(&ZEROS);

@@ -103,6 +103,8 @@ struct Connection {
     account: Account,
     /// Whether it counts in [`Connections::idle`].
     is_idle: bool,
+    /// Whether it must not return to the pool.
+    is_retired: bool,
 }
 
 impl Connection {
@@ -210,8 +212,16 @@ impl Connections {
         let index = self.table.reserve();
         self.by_stream.insert(socket.id, index);
         let (serial, account) = (Serial::new(), Account::new(Task::Connection(index)));
-        let connection =
-            Connection { socket, peer, phase, serial, deadline, account, is_idle: false };
+        let connection = Connection {
+            socket,
+            peer,
+            phase,
+            serial,
+            deadline,
+            account,
+            is_idle: false,
+            is_retired: false,
+        };
         self.table.put(index, Box::new(connection));
         index
     }

@@ -133,6 +133,7 @@ impl Connections {
         let Some(connection) = self.table.get_mut(index) else { return };
         let pool = self.pools.entry(target).or_default();
         if self.is_draining
+            || connection.is_retired
             || self.idle >= PROXY_IDLE_MAX
             || pool.len() >= PROXY_IDLE_PER_TARGET_MAX
         {
@@ -158,6 +159,19 @@ impl Connections {
             pool.retain(|other| *other != index);
             if pool.is_empty() {
                 self.pools.remove(&target);
+            }
+        }
+    }
+
+    /// Lets the connections to an address in HTTP/1 expire now, or after their exchange.
+    pub(crate) fn retire(&mut self, address: SocketAddr, schedule: &mut Schedule) {
+        let target = Target { address, wire: Wire::Http1 };
+        for index in self.by_stream.values() {
+            let Some(connection) = self.table.get_mut(*index) else { continue };
+            connection.is_retired |= matches!(connection.peer, Peer::Instance(it) if it == target);
+            if connection.is_retired && connection.is_idle {
+                connection.deadline = Instant::ORIGIN;
+                schedule.wake(Task::Connection(*index));
             }
         }
     }

@@ -215,6 +215,11 @@ impl<D: Director> Proxy<D> {
         self.schedule.wake(Task::Exchange(index));
     }
 
+    /// Sends no further request on the connections in HTTP/1 that are open to an address, and closes them.
+    pub fn stop_reusing(&mut self, address: SocketAddr) {
+        self.connections.retire(address, &mut self.schedule);
+    }
+
     /// Closes the pooled connections to an address. Requests in progress go on.
     pub fn close_idle(&mut self, address: SocketAddr) {
         self.connections.expire_idle(address, &mut self.schedule);

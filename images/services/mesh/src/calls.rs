@@ -25,6 +25,8 @@ pub enum Call {
     DeleteIfUnused(Name),
     /// Sets whether this node's proxy asks its clients to close their connections.
     SetProxyDraining(bool),
+    /// Has this node's proxy close its current connections to an address between requests.
+    StopReusing(SocketAddrV4),
 }
 
 impl service::Call for Call {
@@ -54,6 +56,10 @@ impl MeshService {
             }
             Call::Remove((service, id)) => Command::DeleteInstance { service, id },
             Call::DeleteIfUnused(name) => Command::DeleteUnusedService { name },
+            Call::StopReusing(address) => {
+                self.proxy_mut().stop_reusing(address.into());
+                return self.conclude(request, Ok(Some(Response::DONE)));
+            }
             Call::SetProxyDraining(is_draining) => {
                 self.proxy_mut().set_draining(is_draining);
                 return self.conclude(request, Ok(Some(Response::DONE)));

@@ -69,6 +69,42 @@ fn a_container_that_opens_all_that_it_can_leaves_connections_to_others() {
     assert_eq!(connections(world), 0);
 }
 
+#[test]
+fn busy_clients_take_turns_at_a_server_that_keeps_one_connection_alive() {
+    let world = &mut World::with_containers();
+    let serial = program(
+        r#"(data (i32.const 100) "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n!")
+        (func (export "_start") (local $fd i32) (loop $next
+            (drop (call $accept (i32.const 3) (i32.const 0) (i32.const 12)))
+            (local.set $fd (i32.load (i32.const 12)))
+            (loop $more (if (call $read (local.get $fd)) (then
+                (call $write (local.get $fd) (i32.const 100) (i32.const 39)) (br $more))))
+            (drop (call $close (local.get $fd)))
+            (br $next)))"#,
+    );
+    run(world, "web", &serial, json!({}));
+    // One is served, some wait in its backlog, and the others for room there.
+    let clients = world.connect_many(mesh::MESH_PORT, 50);
+    let mut requests = [0; 50];
+    for _ in 0..300 {
+        for (client, count) in clients.iter().zip(&mut requests) {
+            let mut is_answered = *count == 0;
+            world.machine.receive(*client, |bytes| {
+                is_answered |= bytes.ends_with(b"!");
+                bytes.len()
+            });
+            if is_answered {
+                world
+                    .machine
+                    .send(*client, b"POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 0\r\n\r\n");
+                *count += 1;
+            }
+        }
+        world.pass_ms(3);
+    }
+    assert!(requests.iter().all(|count| *count > 4), "{requests:?}");
+}
+
 fn open_locally(all: &mut LocalStreams, replica: u8) -> StreamId {
     let parties =
         [0, replica].map(|last| (&containers_service::DEFINITION, ([240, 0, 0, last], 1).into()));

@@ -90,7 +90,7 @@ impl SegmentBatcher {
         }
     }
 
-    fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
+    pub(super) fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
         let last = self.messages.iter().rposition(|(node, _)| *node == to);
         let index =
             last.filter(|at| self.messages[*at].1.len() < MESSAGE_BYTES).unwrap_or_else(|| {

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::net::SocketAddrV4;
 
 use base::limits::SCHED_MIGRATIONS_MAX;
 use base::{Instant, LiteMap, LogIndex, NodeId};
@@ -12,9 +13,10 @@ use service::{StreamId, Streams};
 use telemetry::Label;
 use tunnel::{End, Fate};
 
-use super::SCAN_GAP;
 use super::batcher::{Buffered, Letter, OutgoingLabel, SegmentBatcher};
 use super::calls::Established;
+use super::{CROWDED, SCAN_GAP};
+use crate::addresses;
 
 /// The owner of a replica, and its epoch there.
 pub(super) type Route = (NodeId, Epoch);
@@ -44,14 +46,16 @@ pub(super) struct ClientEnds {
     announced: LiteMap<Epoch, Route>,
     ready: Vec<u64>,
     refused: Vec<StreamId>,
+    /// The listeners whose owners have asked for room.
+    pub(super) crowded: Vec<SocketAddrV4>,
     buffered: Buffered,
     due: Option<Instant>,
 }
 
 impl ClientEnds {
     pub(super) fn new(first_number: u64) -> ClientEnds {
-        let (client_ends, announced, ready, refused, buffered, due) = Default::default();
-        ClientEnds { client_ends, first_number, announced, ready, refused, buffered, due }
+        let (client_ends, announced, ready, refused, crowded, buffered, due) = Default::default();
+        ClientEnds { client_ends, first_number, announced, ready, refused, crowded, buffered, due }
     }
 
     pub(super) fn count(&self, opened_by: Instant) -> usize {
@@ -225,7 +229,12 @@ impl ClientEnds {
         if client_end.route != (from, letter.epoch) {
             return true;
         }
-        if letter.segment.is_note() {
+        if letter.segment == tunnel::Segment::note(CROWDED) {
+            let address = addresses::of(client_end.origin, client_end.listener);
+            if !self.crowded.contains(&address) {
+                self.crowded.push(address);
+            }
+        } else if letter.segment.is_note() {
             client_end.pass_label_on(letter.segment.data, streams);
         } else {
             client_end.label.handle_segment(&letter.segment);

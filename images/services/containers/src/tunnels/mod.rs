@@ -19,7 +19,7 @@ use sched::{Epoch, Scheduler};
 use service::{Effect, StreamId, Streams};
 use telemetry::Probe;
 
-use super::outbox::Outbox;
+use super::outbox::{Awaited, Outbox};
 use super::runs::RunningReplicas;
 use super::spans::Spans;
 use batcher::{Letter, SegmentBatcher};
@@ -30,6 +30,9 @@ pub(super) use program_ends::{MovedEnds, ProgramEnds};
 /// A timeout visits all client ends or program ends, so those that are due within this time are handled
 /// together.
 const SCAN_GAP: Duration = Duration::from_millis(20);
+
+/// The note by which a program end tells the node of a client that other clients are kept waiting.
+const CROWDED: &[u8] = b"crowded";
 
 pub(super) struct Tunnels {
     client_ends: ClientEnds,
@@ -156,6 +159,9 @@ impl Tunnels {
         while let Some((from, message)) = self.inbox.pop_front() {
             let result = self.deliver(from, &message, streams, runs, scheduler, now);
             self.malformed += u64::from(result.is_err());
+        }
+        for address in self.client_ends.crowded.drain(..) {
+            outbox.call(Awaited::Nothing, mesh_service::Call::StopReusing(address));
         }
         self.client_ends.work(streams, &mut self.batcher, now);
         self.program_ends.work(runs, &mut self.batcher, now);

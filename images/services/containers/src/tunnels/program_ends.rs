@@ -1,13 +1,14 @@
 //! The ends of tunnels at the owner of a replica. Each is joined to a stream of the program, and moves with
 //! it.
 
+mod crowding;
+mod moving;
 mod tracing;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{CONTAINER_STREAM_BUFFER_BYTES, SCHED_PORTS_MAX, TUNNELS_MAX};
 use base::{Duration, Instant, NodeId};
 use sched::Epoch;
@@ -19,6 +20,8 @@ use super::batcher::{Buffered, Letter, OutgoingLabel, SegmentBatcher};
 use super::shares::{Permit, Shares};
 use crate::runs::{RunningReplica, RunningReplicas};
 use crate::spans::{CloseReason, RequestSpan, Spans};
+use crowding::Crowding;
+pub(crate) use moving::MovedEnds;
 
 /// A connection without data reaches the program after this time. The mesh's checks are gone by then.
 const SILENT_FOR: Duration = Duration::from_millis(100);
@@ -48,18 +51,18 @@ struct ProgramEnd {
     /// For a stream that the program has opened.
     label: OutgoingLabel,
     permit: Option<Permit>,
+    crowding: Crowding,
     counted_bytes: usize,
     is_ready: bool,
 }
-
-/// The program ends of a program that is migrating to this node.
-pub(crate) struct MovedEnds(Vec<(Key, ProgramEnd)>);
 
 pub(crate) struct ProgramEnds {
     program_ends: BTreeMap<Key, Box<ProgramEnd>>,
     by_stream: BTreeMap<(Epoch, wasi::StreamId), Key>,
     /// Those that wait for room at a listener, in the order of their arrival.
     queue: Vec<(Epoch, u8, Key)>,
+    /// The programs that keep a connection waiting.
+    crowded: Vec<Epoch>,
     ready: Vec<Key>,
     buffered: Buffered,
     due: Option<Instant>,
@@ -122,52 +125,6 @@ impl ProgramEnds {
         }
     }
 
-    /// Drops the program ends of a frozen program without a word, because they may live on at another node.
-    pub(crate) fn forget(&mut self, epoch: Epoch) {
-        self.keys_of(epoch).into_iter().for_each(|key| self.remove(key));
-    }
-
-    /// A frozen program goes on, so its program ends make up for what they have missed.
-    pub(crate) fn thaw(&mut self, epoch: Epoch, now: Instant) {
-        for key in self.keys_of(epoch) {
-            self.touch(key).into_iter().for_each(|program_end| program_end.end.resynchronize(now));
-        }
-    }
-
-    /// Appends the program ends of a program, which is frozen from now on.
-    pub(crate) fn save(&self, epoch: Epoch, writer: &mut Writer<'_>, now: Instant) {
-        let keys = self.keys_of(epoch);
-        writer.u32(keys.len() as u32);
-        for key in keys {
-            let program_end = &self.program_ends[&key];
-            writer.node_id(key.0).u64(key.1).u64(now.since(program_end.since).as_nanos());
-            match program_end.stage {
-                Stage::Silent(listener) => writer.u8(0).u64(listener.into()),
-                Stage::Queued(listener) => writer.u8(1).u64(listener.into()),
-                Stage::Joined(stream) => writer.u8(2).u64(stream.0),
-                Stage::Lingering => writer.u8(3).u64(0),
-            };
-            // Release 0.2.0 makes a span of the connection if this is set.
-            program_end.end.save(writer.bool(program_end.request.is_some()));
-        }
-    }
-
-    /// Adds the program ends of a program that has arrived.
-    pub(crate) fn unpack(
-        &mut self,
-        run: &RunningReplica,
-        MovedEnds(program_ends): MovedEnds,
-        now: Instant,
-    ) {
-        for (key, mut program_end) in program_ends {
-            self.remove(key);
-            program_end.epoch = run.assignment.epoch;
-            program_end.permit = self.shares.take(&run.assignment.replica.container, usize::MAX);
-            program_end.end.resynchronize(now);
-            self.insert(key, program_end);
-        }
-    }
-
     fn keys_of(&self, epoch: Epoch) -> Vec<Key> {
         self.program_ends.iter().filter(|(_, it)| it.epoch == epoch).map(|(key, _)| *key).collect()
     }
@@ -176,8 +133,9 @@ impl ProgramEnds {
 /// The side of the tunnels.
 impl ProgramEnds {
     pub(super) fn new(spans: Spans) -> ProgramEnds {
-        let (program_ends, by_stream, queue, ready, buffered, due, shares) = Default::default();
-        ProgramEnds { program_ends, by_stream, queue, ready, buffered, due, shares, spans }
+        let (program_ends, by_stream, queue, crowded, ready, buffered, due, shares) =
+            Default::default();
+        ProgramEnds { program_ends, by_stream, queue, crowded, ready, buffered, due, shares, spans }
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -312,11 +270,15 @@ impl ProgramEnds {
             };
             let mut run = runs.touch_epoch(epoch);
             if !run.as_ref().is_some_and(|run| run.is_frozen) {
-                run.iter_mut().for_each(|run| self.pump(key, run, now));
+                if let Some(run) = &mut run {
+                    self.pump(key, run, now);
+                    self.note_waiting(key, run, now);
+                }
                 self.send(key, run, batcher, now);
             }
             self.program_ends.entry(key).and_modify(|program_end| program_end.is_ready = false);
         }
+        self.ask_for_room(runs, batcher, now);
     }
 
     /// Offers a connection to its listener, unless that has happened.
@@ -421,7 +383,7 @@ impl ProgramEnds {
     fn detach(&mut self, key: Key, reason: CloseReason) {
         self.unlist(key);
         let Some(program_end) = self.touch(key) else { return };
-        program_end.stage = Stage::Lingering;
+        (program_end.stage, program_end.crowding.due) = (Stage::Lingering, None);
         if reason == CloseReason::Closed {
             program_end.end.close()
         } else {
@@ -463,6 +425,7 @@ impl ProgramEnd {
             parent,
             label,
             permit,
+            crowding: Crowding::default(),
             counted_bytes,
             is_ready,
         }
@@ -471,28 +434,7 @@ impl ProgramEnd {
     fn poll_timeout(&self) -> Instant {
         match self.stage {
             Stage::Silent(_) => self.end.poll_timeout().min(self.since + SILENT_FOR),
-            _ => self.end.poll_timeout(),
+            _ => self.crowding.due.into_iter().fold(self.end.poll_timeout(), Instant::min),
         }
-    }
-}
-
-impl MovedEnds {
-    /// The inverse of [`ProgramEnds::save`].
-    pub(crate) fn read(reader: &mut Reader<'_>, now: Instant) -> Result<MovedEnds, DecodeError> {
-        let mut program_ends = Vec::new();
-        for _ in 0..reader.u32()? {
-            let (key, age_nanos) = ((reader.node_id()?, reader.u64()?), reader.u64()?);
-            let stage = match (reader.u8()?, reader.u64()?) {
-                (0, listener) if listener < SCHED_PORTS_MAX as u64 => Stage::Silent(listener as u8),
-                (1, listener) if listener < SCHED_PORTS_MAX as u64 => Stage::Queued(listener as u8),
-                (2, stream) => Stage::Joined(wasi::StreamId(stream)),
-                (3, 0) => Stage::Lingering,
-                _ => return Err(DecodeError),
-            };
-            let since = Instant::from_nanos(now.as_nanos().saturating_sub(age_nanos));
-            let (_has_span, end) = (reader.bool()?, End::load(reader, now)?);
-            program_ends.push((key, ProgramEnd::new(Epoch(0), stage, end, since)));
-        }
-        Ok(MovedEnds(program_ends))
     }
 }
