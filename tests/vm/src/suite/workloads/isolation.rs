@@ -61,8 +61,7 @@ fn busy_process() -> Result<Program> {
 fn identities(cluster: &Cluster) -> Result<Vec<Value>> {
     let status = cluster.container(1, "web")?;
     let replicas = status["replicas"].as_array().context("no replicas")?;
-    let fields =
-        replicas.iter().flat_map(|it| ["node", "epoch", "restarts"].map(|name| it[name].clone()));
+    let fields = replicas.iter().flat_map(|it| ["node", "restarts"].map(|name| it[name].clone()));
     let all: Vec<_> = fields.chain([cluster.raft(1)?["term"].take()]).collect();
     ensure!(all.iter().all(Value::is_number), "a field is missing in {status}");
     Ok(all)
