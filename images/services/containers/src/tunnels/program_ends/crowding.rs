@@ -52,11 +52,12 @@ impl ProgramEnds {
     ) {
         while let Some(epoch) = self.crowded.pop() {
             let Some(run) = runs.touch_epoch(epoch) else { continue };
+            let streams = run.process.streams();
             for (&(node, number), program_end) in &mut self.program_ends {
                 let asked = &mut program_end.crowding.asked;
                 if program_end.epoch == epoch
                     && asked.is_none_or(|asked| now >= asked + REPEAT_AFTER)
-                    && !matches!(program_end.stage, Stage::Joined(it) if run.process.streams().is_outbound(it))
+                    && !matches!(program_end.stage, Stage::Joined(it) if streams.is_outbound(it))
                 {
                     *asked = Some(now);
                     batcher.send(
