@@ -176,7 +176,8 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         Mobility::Now if departures >= DEPARTURES_MAX || !slice.may_migrate(state) => {
             return done(Departure::Queued);
         }
-        Mobility::Never if is_job_at_work(container, replica, revision) => {
+        // Without extensions, the log does not tell jobs from servers.
+        Mobility::Never if state.is_extended() && is_job_at_work(container, replica, revision) => {
             return done(Departure::Finishes);
         }
         Mobility::Never if !state.may_evict_after(id, &slice.stopped()) => {

@@ -117,7 +117,9 @@ impl State {
         }
         let is_own_phase = |phase: &Phase| *phase != Phase::Draining && !phase.is_dormant();
         let phase = match seen.phase.filter(is_own_phase).filter(|_| !before.phase.is_dormant())? {
-            Phase::Succeeded if is_to_replace_a_server(container, &before) => Phase::Failed,
+            Phase::Succeeded if is_to_replace_a_server(container, &before, self.is_extended) => {
+                Phase::Failed
+            }
             phase => phase,
         };
         if !matches!(phase, Phase::Running | Phase::Healthy) {
@@ -199,10 +201,11 @@ impl State {
 }
 
 /// Whether a replica has a port, and has yet to show that it can take over from one that serves. Ending does
-/// not show that, whatever its exit code.
-fn is_to_replace_a_server(container: &Container, replica: &Replica) -> bool {
+/// not show that, whatever its exit code. Without extensions, every program with a port counts as a server.
+fn is_to_replace_a_server(container: &Container, replica: &Replica, is_extended: bool) -> bool {
     let serves = |old: &Replica| old.revision != replica.revision && old.phase == Phase::Healthy;
     container.update.is_some_and(|update| update.revision == replica.revision)
         && !container.target().template.ports.is_empty()
+        && (!is_extended || container.must_listen(container.target()))
         && container.replicas.values().any(|it| serves(it))
 }

@@ -4,9 +4,13 @@ use base::LogIndex;
 use base::codec::Codec;
 use crypto::Hasher;
 
-use super::{Bench, name, put_image, specification};
-use crate::spec::{HealthCheck, WithoutMajority};
-use crate::state::{Capacities, Command, SMALL_IMAGE_MAX_BYTES, State, encode_outcome};
+use super::cluster::{pinned, wanting};
+use super::{Bench, name, place, put_image, replica, specification};
+use crate::SchedulingStrategy;
+use crate::spec::{HealthCheck, RestartPolicy, WithoutMajority};
+use crate::state::{
+    Capacities, Command, Observation, Phase, SMALL_IMAGE_MAX_BYTES, State, encode_outcome,
+};
 
 #[test]
 fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
@@ -43,4 +47,46 @@ fn an_old_log_has_the_same_outcome_and_snapshot_after_each_entry() {
         hasher.finish().to_string(),
         "e0cbddcd15ba3bc13018b29741af6ef5d8f917e187840c2da2e1898c4bb94128"
     );
+}
+
+/// Node 1 runs `a/1`, which has a port, cannot move, and may end.
+fn job_or_server(is_extended: bool, has_listened: bool) -> Bench {
+    let (mut bench, mut wanted) = (Bench::of(&[100, 100]), pinned(wanting(1, 10, 0), None));
+    wanted.template.restart = RestartPolicy::OnFailure;
+    wanted.policy.strategy = SchedulingStrategy::BestFit;
+    bench.run_on("a", wanted, &[1]);
+    if is_extended {
+        bench.apply(&Command::Extend).unwrap();
+    }
+    let epoch = bench.state.replica(&replica("a", 1)).unwrap().epoch;
+    let seen = Observation { has_listened, ..Observation::of(epoch, Some(Phase::Healthy)) };
+    bench.report(1, vec![seen], vec![]).unwrap();
+    assert_eq!(bench.state.is_extended(), is_extended);
+    bench
+}
+
+#[test]
+fn a_drain_waits_only_for_what_is_known_to_be_a_job() {
+    let decide = |is_extended, has_listened| {
+        let mut bench = job_or_server(is_extended, has_listened);
+        bench.cordon(1, true);
+        bench.decide()
+    };
+    assert_eq!([decide(false, false), decide(true, true)], ["evict a/1 | place a/2 on 2"; 2]);
+    assert_eq!(decide(true, false), "");
+}
+
+#[test]
+fn a_program_that_ends_replaces_only_what_is_known_to_be_a_job() {
+    let end = |is_extended, has_listened| {
+        let mut bench = job_or_server(is_extended, has_listened);
+        let mut next = bench.state.containers()[&name("a")].specification();
+        next.template.arguments.push("next".into());
+        bench.put("a", next).unwrap();
+        assert_eq!(bench.plan(vec![place("a", 2, 1)]), 0);
+        bench.observe(1, &replica("a", 2), Some(Phase::Succeeded));
+        bench.state.replica(&replica("a", 2)).unwrap().phase
+    };
+    assert_eq!([end(false, false), end(true, true)], [Phase::Failed; 2]);
+    assert_eq!(end(true, false), Phase::Succeeded);
 }
