@@ -692,6 +692,7 @@ paths:
       parameters:
         - {name: dry_run, in: query, schema: {type: boolean}}
         - {name: image_bytes, in: query, schema: {type: integer}}
+        - {name: translated_bytes, in: query, schema: {type: integer}}
       requestBody: {$ref: "#/components/requestBodies/Settings"}
       responses:
         "200": {$ref: "#/components/responses/Change"}

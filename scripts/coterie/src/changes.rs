@@ -46,6 +46,13 @@ impl Changes {
         self.changes.iter().any(|it| it.action == "delete" && it.kind == kind && it.name == name)
     }
 
+    /// Whether it may send clients elsewhere, or delete what serves them.
+    pub(crate) fn moves_traffic(&self) -> bool {
+        let moves =
+            |it: &Change| it.action == "delete" || it.kind == "route" || it.kind == "canary";
+        self.more > 0 || self.changes.iter().any(moves)
+    }
+
     /// How many there are, listed or not.
     pub(crate) fn count(&self) -> usize {
         self.changes.len().saturating_add(self.more)

@@ -20,7 +20,7 @@ fn words(request: &http::Request, segments: &str, numbers: &[u64]) -> Vec<Bytes>
     join(segments.split('/').next().unwrap_or_default(), &request.content, numbers)
 }
 
-fn join(name: &str, body: &Bytes, numbers: &[u64]) -> Vec<Bytes> {
+pub(super) fn join(name: &str, body: &Bytes, numbers: &[u64]) -> Vec<Bytes> {
     let numbers = numbers.iter().map(|number| Bytes::copy_from_slice(&number.to_le_bytes()));
     [Bytes::copy_from_slice(name.as_bytes()), body.clone()].into_iter().chain(numbers).collect()
 }
@@ -85,9 +85,13 @@ pub(super) fn of_change(request: &http::Request, segments: &str) -> RouteArgumen
     with_parameters(request, segments, &[DRY_RUN])
 }
 
-/// The second number is the size of an image that a dry run takes for uploaded.
+/// The further numbers are the sizes of an image that a dry run takes for uploaded, and of its translation.
 pub(super) fn of_container(request: &http::Request, segments: &str) -> RouteArguments {
-    with_parameters(request, segments, &[DRY_RUN, "image_bytes=NUMBER"])
+    let has = |name| request.parameters().any(|(key, _)| key == name);
+    if has("translated_bytes") && !has("image_bytes") {
+        return Err(invalid("translated_bytes needs image_bytes"));
+    }
+    with_parameters(request, segments, &[DRY_RUN, "image_bytes=NUMBER", "translated_bytes=NUMBER"])
 }
 
 /// The second number is 1 if the relayed connections are to be closed.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use base::limits::{BLOB_MAX_BYTES, WASI_IMAGE_FILES_MAX, WASI_PATH_MAX_BYTES};
 use crypto::Digest;
-use launcher::cluster::api::Nodes;
+use launcher::cluster::api::{Answer, Nodes};
 use launcher::cluster::launch::Progress;
 use oci::{Artifact, Entries, Reference};
 
@@ -67,12 +67,35 @@ impl Image {
         Ok(Image { digest: Digest::of(&bytes), bytes, label })
     }
 
-    /// Checks it as a node with enough memory would.
-    pub(super) fn validate(&self) -> anyhow::Result<()> {
+    /// Checks it as a node with enough memory would. Returns the size of its translation.
+    pub(super) fn validate(&self) -> anyhow::Result<usize> {
         let limits =
             wasm::Limits { translated_bytes: 8 * BLOB_MAX_BYTES, ..wasm::Limits::default() };
         let module = wasm::Module::translate(&self.bytes, &limits).context(self.label.clone())?;
-        wasi::Program::new(module.into()).map(drop).context(self.label.clone())
+        let bytes = module.heap_bytes();
+        wasi::Program::new(module.into()).map(|_| bytes).context(self.label.clone())
+    }
+
+    /// Makes a dry run of a container, as if this image had been uploaded.
+    pub(super) fn suppose(
+        &self,
+        nodes: &mut Nodes,
+        container: &str,
+        body: &str,
+        translated_bytes: Option<usize>,
+    ) -> anyhow::Result<Answer> {
+        let mut path =
+            format!("/v1/containers/{container}?dry_run=true&image_bytes={}", self.bytes.len());
+        path.extend(translated_bytes.map(|bytes| format!("&translated_bytes={bytes}")));
+        match nodes.ask(&path, Some(body))? {
+            // Release 0.2.0 sets no memory aside for code.
+            Answer::Refused(text)
+                if translated_bytes.is_some() && text.starts_with("the parameters are") =>
+            {
+                self.suppose(nodes, container, body, None)
+            }
+            answer => Ok(answer),
+        }
     }
 
     pub(super) fn upload(&self, nodes: &mut Nodes, name: &sched::Name) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@ use base::limits::SCHED_DURATION_MAX_MS;
 use launcher::cluster::api::Nodes;
 use launcher::cluster::launch::Progress;
 use launcher::script;
+use sched::spec::Specification;
 use serde_json::Value;
 
 use super::status::Status;
@@ -40,6 +41,57 @@ enum Step {
     Waiting(String),
 }
 
+/// What a container has to show before routes change, or others are deleted.
+pub(super) struct Proof {
+    is_routed: bool,
+    has_check: bool,
+    within: Duration,
+    /// When all its replicas had started for the first time.
+    since: Option<Duration>,
+}
+
+impl Proof {
+    /// `routed` are the services that routes name.
+    pub(super) fn new(name: &str, container: &Specification, routed: &[&str]) -> Proof {
+        let is_routed =
+            container.template.ports.iter().enumerate().any(|(index, port)| match index {
+                0 => routed.contains(&name),
+                _ => routed.contains(&format!("{name}-{port}").as_str()),
+            });
+        let within = Duration::from_millis(container.policy.deadline_ms.into());
+        Proof { is_routed, has_check: container.template.check.is_some(), within, since: None }
+    }
+
+    pub(super) fn must_serve(&self) -> bool {
+        self.is_routed || self.has_check
+    }
+
+    /// For a container whose replicas have all started. Fails if it is too late.
+    fn is_given(
+        &mut self,
+        status: &Status,
+        has_instance: bool,
+        now: Duration,
+    ) -> anyhow::Result<bool> {
+        let works = status.count(&["healthy"]) > 0 && (has_instance || !self.must_serve());
+        let is_job = !self.is_routed && !status.keeps_running();
+        if works || is_job {
+            return Ok(true);
+        }
+        anyhow::ensure!(
+            status.count(&["succeeded"]) < status.wanted(),
+            "a route names it, but it has ended"
+        );
+        let age = now - *self.since.get_or_insert(now);
+        anyhow::ensure!(
+            age < self.within,
+            "no replica serves after {:?} (update.deadline_ms)",
+            self.within
+        );
+        Ok(false)
+    }
+}
+
 /// A change of one container that is under way.
 pub(super) struct Rollout {
     pub(super) name: String,
@@ -48,6 +100,8 @@ pub(super) struct Rollout {
     is_new: bool,
     /// A replica that is to start again, and how often it had done so.
     pub(super) restarted: Option<(String, u64)>,
+    /// Without one, it is enough that its replicas start.
+    pub(super) proof: Option<Proof>,
     /// How long it may take to listen, if it has a port.
     listens_within: Option<Duration>,
     /// The number of replicas that have started, and since when.
@@ -65,6 +119,7 @@ impl Rollout {
             revision: answer["revision"].as_u64(),
             is_new: answer["result"] == "created",
             restarted: None,
+            proof: None,
             listens_within: (!template.ports.is_empty()).then(|| Duration::from_secs(seconds)),
             latest: (0, Duration::ZERO),
             has_shown_log: false,
@@ -91,8 +146,7 @@ impl Rollout {
         if let Some((replica, before)) = &self.restarted
             && status.restarts(replica) == Some(*before)
         {
-            anyhow::ensure!(now < DEADLINE_MAX + STALL_MAX, "{replica} has not stopped");
-            return Ok(Step::Waiting(format!("{replica} finishes its connections")));
+            return await_stop(&status, replica, now).map(Step::Waiting);
         }
         self.check(nodes, &status)?;
         if started != self.latest.0 {
@@ -100,7 +154,7 @@ impl Rollout {
         }
         let stall = now - self.latest.1;
         if started >= wanted && !status.is_updating() {
-            return self.watch(nodes, &status, stall);
+            return self.watch(nodes, &status, now);
         }
         let is_stuck = status.lacks_nodes() && stall >= BLOCKED_MAX;
         let blockage = if is_stuck { blockage(nodes, &self.name)? } else { None };
@@ -145,8 +199,19 @@ impl Rollout {
         Ok(())
     }
 
-    /// All replicas have started for this long, but may still fail.
-    fn watch(&self, nodes: &mut Nodes, status: &Status, age: Duration) -> anyhow::Result<Step> {
+    /// All replicas have started, but may still fail.
+    fn watch(&mut self, nodes: &mut Nodes, status: &Status, now: Duration) -> anyhow::Result<Step> {
+        if let Some(proof) = &mut self.proof {
+            let serves = proof.must_serve() && has_instance(nodes, &self.name)?;
+            return match proof.is_given(status, serves, now) {
+                Ok(true) => Ok(Step::Done(if serves { State::Running } else { State::Started })),
+                Ok(false) => {
+                    Ok(Step::Waiting("all replicas have started, but none is ready".into()))
+                }
+                Err(error) => bail!("{error}; see '{}'", logs::command(&self.name)),
+            };
+        }
+        let age = now - self.latest.1;
         let limit = self.listens_within.filter(|_| status.keeps_running());
         if limit.is_some() && has_instance(nodes, &self.name)? {
             return Ok(Step::Done(State::Running));
@@ -162,6 +227,16 @@ impl Rollout {
         }
         Ok(Step::Done(State::Started))
     }
+}
+
+/// What a replica does that has yet to restart. A node drops the request if the program has just ended.
+fn await_stop(status: &Status, replica: &str, now: Duration) -> anyhow::Result<String> {
+    anyhow::ensure!(
+        !status.has_phase(replica, &["succeeded", "failed"]),
+        "{replica} has ended by itself meanwhile; repeat the command to run it again"
+    );
+    anyhow::ensure!(now < DEADLINE_MAX + STALL_MAX, "{replica} has not stopped");
+    Ok(format!("{replica} finishes its connections"))
 }
 
 /// Follows all to their end, so that none hides the failure of another.
@@ -202,4 +277,46 @@ fn has_instance(nodes: &mut Nodes, name: &str) -> anyhow::Result<bool> {
 /// Most waits are short, and long ones should not keep the nodes busy.
 pub(super) fn pause(progress: &Progress) {
     std::thread::sleep((progress.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(phase: &str) -> Status {
+        let replica = json!({ "replica": "a/1", "phase": phase });
+        Status(json!({ "containers": [{ "wanted": 1 }], "replicas": [replica] }))
+    }
+
+    #[test]
+    fn a_container_with_a_route_or_a_check_must_serve_by_its_deadline() {
+        let (passes, is_late) = ([Some(true); 3], [Some(false), Some(false), None]);
+        for (routed, has_check, phase, has_instance, expected) in [
+            ("a", false, "healthy", true, passes),
+            ("a", false, "healthy", false, is_late),
+            ("a-81", false, "healthy", false, is_late),
+            ("a", false, "backing_off", false, is_late),
+            ("a", false, "succeeded", false, [None; 3]),
+            ("b", true, "running", true, is_late),
+            ("b", true, "healthy", false, is_late),
+            ("b", true, "succeeded", false, passes),
+            ("b", false, "healthy", false, passes),
+        ] {
+            let mut container =
+                Specification::parse(br#"{"image": "a", "ports": [80, 81]}"#).unwrap();
+            container.template.check = has_check.then(Default::default);
+            let mut proof = Proof::new("a", &container, &[routed]);
+            let times = [5, 64, 65].map(Duration::from_secs);
+            let found = times.map(|now| proof.is_given(&status(phase), has_instance, now).ok());
+            assert_eq!(found, expected, "{routed} {has_check} {phase} {has_instance}");
+        }
+    }
+
+    #[test]
+    fn a_restart_does_not_wait_for_a_replica_that_has_ended() {
+        let waits = |phase| await_stop(&status(phase), "a/1", Duration::ZERO).is_ok();
+        assert_eq!(["healthy", "succeeded", "failed"].map(waits), [true, false, false]);
+    }
 }

@@ -46,6 +46,8 @@ pub(super) fn restart(folder: &Folder, replica: &Replica, is_json: bool) -> anyh
     let (status, settings) = target.existing()?;
     let mut rollout = Rollout::new(name, &settings.template, &target.restart(*number)?);
     let replica = number.map(|number| format!("{name}/{number}"));
+    // One that still waits for its image does not count this as a restart.
+    let replica = replica.filter(|it| !status.has_phase(it, &["starting"]));
     rollout.restarted = replica.and_then(|it| status.restarts(&it).map(|count| (it, count)));
     target.conclude(rollout, is_json.then(|| json!({})))
 }
@@ -96,17 +98,16 @@ impl Target {
 
     fn run(&mut self, run: &Run, source: &Source, mut wanted: Specification) -> anyhow::Result<()> {
         let image = self.resolve(run, source, &mut wanted)?;
-        match &image {
-            Some(image) if run.is_dry_run => image.validate()?,
-            Some(image) => image.upload(&mut self.nodes, &self.name)?,
-            None => {}
+        if let Some(image) = image.as_ref().filter(|_| !run.is_dry_run) {
+            image.upload(&mut self.nodes, &self.name)?;
         }
         let ((status, old), name) = (self.fetch()?.unzip(), &self.name.to_string());
-        let mut path = format!("/v1/containers/{name}?dry_run={}", run.is_dry_run);
-        let supposed = image.filter(|_| run.is_dry_run);
-        path.extend(supposed.map(|image| format!("&image_bytes={}", image.bytes.len())));
+        let path = format!("/v1/containers/{name}?dry_run={}", run.is_dry_run);
         let body = settings::shortest(&wanted).to_string();
-        let mut answer = document(self.nodes.ask(&path, Some(&body))?)?;
+        let mut answer = document(match image.filter(|_| run.is_dry_run) {
+            Some(image) => image.suppose(&mut self.nodes, name, &body, Some(image.validate()?))?,
+            None => self.nodes.ask(&path, Some(&body))?,
+        })?;
         let report = show_change(name, old.as_ref(), &wanted, run.is_json)?;
         if run.is_dry_run {
             answer["changes"] = report.unwrap_or_default()["changes"].take();

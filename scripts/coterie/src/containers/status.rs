@@ -10,7 +10,7 @@ const SUCCESS: &str = "exited with code 0";
 /// How the reasons begin for which the program is to blame, and not its node or an operator.
 const FAILURES: [&str; 5] = ["exited", "trapped", "ran out", "could not", "failed"];
 
-pub(super) struct Status(Value);
+pub(super) struct Status(pub(super) Value);
 
 impl Status {
     /// `None` if it does not exist, or is being deleted.
@@ -45,7 +45,7 @@ impl Status {
         })
     }
 
-    fn count(&self, phases: &[&str]) -> usize {
+    pub(super) fn count(&self, phases: &[&str]) -> usize {
         self.current().filter(|replica| is_in(replica, phases)).count()
     }
 
@@ -75,6 +75,10 @@ impl Status {
         self.current().any(|it| {
             it["phase"] == "healthy" || it["phase"] == "running" && it["last_exit"] != SUCCESS
         })
+    }
+
+    pub(super) fn has_phase(&self, replica: &str, phases: &[&str]) -> bool {
+        rows(&self.0, "replicas").iter().any(|it| it["replica"] == replica && is_in(it, phases))
     }
 
     pub(super) fn restarts(&self, replica: &str) -> Option<u64> {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::manifest::Manifest;
-use super::services::Services;
+use super::services::{self, Services};
 use super::{config, links, removals};
 use crate::changes::Changes;
 use crate::containers::application::{Inventory, Plan, TABLES};
@@ -93,7 +93,8 @@ impl Apply {
         if !plan.changes.is_empty() {
             add_backends(nodes, manifest)?;
         }
-        plan.roll_out(nodes).map_err(|error| {
+        let routed = services::routed(&manifest.content);
+        plan.roll_out(nodes, &routed, changes_of(&answer)?.moves_traffic()).map_err(|error| {
             let state = "The file is applied in part: no route has changed, and nothing is deleted";
             anyhow::anyhow!("{error:#}\n{state}")
         })?;

@@ -153,6 +153,11 @@ fn rows<'a>(listing: &'a Value, key: &str) -> impl Iterator<Item = (&'a str, &'a
     listing.as_array().into_iter().flatten().filter_map(move |row| Some((row[key].as_str()?, row)))
 }
 
+/// The services that the routes and canaries of a file send requests to.
+pub(super) fn routed(file: &config::Manifest) -> Vec<&str> {
+    references(file).iter().map(|it| it.service).collect()
+}
+
 fn references(file: &config::Manifest) -> Vec<Reference<'_>> {
     let mut all = Vec::new();
     for (host, table) in &file.routes {

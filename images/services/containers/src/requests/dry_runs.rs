@@ -13,7 +13,7 @@ use service::{Effect, ErrorCode, Request, RequestId, Response, ServiceError, inv
 
 use super::{changes, refused};
 use crate::arguments;
-use crate::{Containers, views};
+use crate::{Containers, programs, views};
 
 const TOO_FEW_NODES: ServiceError = ServiceError::new(
     ErrorCode::Conflict,
@@ -59,7 +59,7 @@ impl Containers {
                 })
             }
             None if current.is_some() => return,
-            None => match begin(state, request) {
+            None => match begin(state, request, self.memory.program_bytes) {
                 Ok(begun) => return *current = Some(begun),
                 Err(error) => Err(error),
             },
@@ -71,12 +71,18 @@ impl Containers {
     }
 }
 
-fn begin(state: &State, request: &Request) -> Result<(Box<Forecast>, Option<Name>), ServiceError> {
+fn begin(
+    state: &State,
+    request: &Request,
+    budget_bytes: usize,
+) -> Result<(Box<Forecast>, Option<Name>), ServiceError> {
     let command =
         changes::command(request)?.ok_or_else(|| invalid("this request changes nothing"))?;
     let (copy, subject) = match (&command, arguments::numbers(request)) {
-        (Command::PutContainer { name, specification }, [_, bytes @ (1..)]) => {
-            (with_image(state, &specification.image, bytes)?, Some(name.clone()))
+        (Command::PutContainer { name, specification }, [_, bytes @ (1..), translated]) => {
+            let translated = translated.min(u32::MAX.into()) as usize;
+            let code_bytes = programs::bytes_to_borrow(translated, budget_bytes);
+            (with_image(state, &specification.image, bytes, code_bytes)?, Some(name.clone()))
         }
         (
             Command::PutContainer { name, .. }
@@ -90,13 +96,22 @@ fn begin(state: &State, request: &Request) -> Result<(Box<Forecast>, Option<Name
 }
 
 /// A copy of the state in which an image has been uploaded.
-fn with_image(state: &State, image: &ImageReference, bytes: u64) -> Result<State, ServiceError> {
+fn with_image(
+    state: &State,
+    image: &ImageReference,
+    bytes: u64,
+    code_bytes: u32,
+) -> Result<State, ServiceError> {
     let ImageReference::Pinned { name: Some(name), digest } = image.clone() else {
         return Err(invalid("with image_bytes, the image must be NAME@sha256:HEX"));
     };
     let mut copy = state.clone();
     let size_bytes = bytes.try_into().unwrap_or(u32::MAX);
-    copy.suppose(&Command::PutImage { name, digest, size_bytes, members: 1 }).map_err(refused)?;
+    let put = match code_bytes {
+        0 => Command::PutImage { name, digest, size_bytes, members: 1 },
+        _ => Command::PutLargeImage { name, digest, size_bytes, members: 1, code_bytes },
+    };
+    copy.suppose(&put).map_err(refused)?;
     for (&node, &Node { session, .. }) in state.nodes() {
         if copy.resolve(image).is_none() {
             let (view, images) = (copy.index(), [(digest, true)].into());
@@ -111,4 +126,31 @@ fn with_image(state: &State, image: &ImageReference, bytes: u64) -> Result<State
         }
     }
     copy.resolve(image).map(|_| copy).ok_or(TOO_FEW_NODES)
+}
+
+#[cfg(test)]
+mod tests {
+    use sched::state::Capacities;
+    use sched::{NodeKey, Profile, ResourceRequirement};
+
+    use super::*;
+
+    #[test]
+    fn the_code_of_a_supposed_image_needs_room() {
+        let mut room = ResourceRequirement::new(1_000, 8 << 20, 1 << 40);
+        room.storage_bytes = 1 << 30;
+        let (node, previous) = (NodeKey(1), base::LogIndex(0));
+        let (mut state, profile) = (State::new(Capacities::NODE), Profile::of(room).into());
+        state.suppose(&Command::Join { node, boot: 1, previous, profile }).unwrap();
+        state.suppose(&Command::Lead { node, boot: 1, previous }).unwrap();
+        let steps = |translated_bytes| {
+            let body = alloc::format!(r#"{{"image": "a@sha256:{:064}"}}"#, 1).into();
+            let arguments = arguments::join("a", &body, &[1, 9, translated_bytes]);
+            let request = Request { command: "container.put", arguments };
+            let (mut forecast, _) = begin(&state, &request, 1 << 20).unwrap();
+            while forecast.advance() {}
+            forecast.finish().steps.len()
+        };
+        assert_eq!([0, 4 << 20, 8 << 20, u64::MAX].map(steps), [1, 1, 0, 0]);
+    }
 }

@@ -1,7 +1,7 @@
 //! Carries out a plan. Each request may be repeated, so the next `apply` completes one that has failed.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use launcher::cluster::api::{Answer, Nodes};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::plan::replicas;
 use super::{Plan, mistake};
 use crate::containers::image::Image;
-use crate::containers::rollout::{self, DEADLINE_MAX, Rollout};
+use crate::containers::rollout::{self, DEADLINE_MAX, Proof, Rollout};
 use crate::containers::status::Status;
 use crate::containers::{REPLY_TIMEOUT, document, rows, settings};
 
@@ -33,18 +33,30 @@ impl Plan<'_> {
 
     /// Checks the programs, and lets a node try each container on its own.
     pub(crate) fn rehearse(&self, nodes: &mut Nodes, is_dry_run: bool) -> anyhow::Result<()> {
+        let mut translated = BTreeMap::new();
         // A node checks the first upload before anything has changed.
         for (name, image) in self.uploads().into_iter().skip(usize::from(!is_dry_run)) {
-            image.validate().map_err(|error| self.locate("images", name, &error))?;
+            let bytes = image.validate().map_err(|error| self.locate("images", name, &error))?;
+            translated.insert(image.digest, bytes);
         }
         for (&name, container) in &self.containers {
-            let (mut trial, mut path) = (container.clone(), format!("{name}?dry_run=true"));
+            let mut trial = container.clone();
             trial.template.constraints.groups.retain(|group| !self.groups.contains_key(group));
-            if let Some(Image { bytes, digest, .. }) = self.upload_for(&trial.image) {
+            let forecast = if let Some(image @ Image { digest, .. }) = self.upload_for(&trial.image)
+            {
                 trial.image = ImageReference::Pinned { name: Some(name.clone()), digest: *digest };
-                path += &format!("&image_bytes={}", bytes.len());
-            }
-            match put(nodes, "containers", &path, &settings::shortest(&trial)) {
+                let (body, bytes) =
+                    (settings::shortest(&trial).to_string(), translated.get(digest));
+                image.suppose(nodes, name.as_str(), &body, bytes.copied()).and_then(document)
+            } else {
+                put(
+                    nodes,
+                    "containers",
+                    &format!("{name}?dry_run=true"),
+                    &settings::shortest(&trial),
+                )
+            };
+            match forecast {
                 Ok(forecast) if is_dry_run => {
                     let problems = rows(&forecast, "problems").iter().filter_map(problem);
                     problems.for_each(|problem| warn(name, &problem));
@@ -64,8 +76,14 @@ impl Plan<'_> {
         })
     }
 
-    /// Creates and updates groups and containers, and waits until those run.
-    pub(crate) fn roll_out(&self, nodes: &mut Nodes) -> anyhow::Result<()> {
+    /// Creates and updates groups and containers, and waits until those run. `routed` are the services
+    /// that the routes name, and `moves_traffic` tells whether later steps rely on the containers.
+    pub(crate) fn roll_out(
+        &self,
+        nodes: &mut Nodes,
+        routed: &[&str],
+        moves_traffic: bool,
+    ) -> anyhow::Result<()> {
         // Groups may name each other.
         let related = BTreeSet::from_iter(self.groups.values().flat_map(|group| group.related()));
         let missing = related.into_iter().filter(|name| !self.cluster.groups.contains_key(*name));
@@ -75,7 +93,7 @@ impl Plan<'_> {
                 .map_err(|it| self.locate("groups", name, &it))?;
         }
         let (mut rollouts, mut changed) =
-            (self.unfinished(nodes)?, Vec::from_iter(&self.containers));
+            (self.unfinished(nodes, routed, moves_traffic)?, Vec::from_iter(&self.containers));
         // Those that shrink make room for the others.
         changed.sort_by_key(|(name, new)| {
             self.cluster.containers.get(**name).map(replicas) < Some(replicas(new))
@@ -83,19 +101,30 @@ impl Plan<'_> {
         for (name, container) in changed {
             let answer = put(nodes, "containers", name.as_str(), &settings::shortest(container));
             let answer = answer.map_err(|error| self.locate("containers", name, &error))?;
-            rollouts.push(Rollout::new(name.as_str(), &container.template, &answer));
+            let mut rollout = Rollout::new(name.as_str(), &container.template, &answer);
+            rollout.proof =
+                Some(Proof::new(name.as_str(), container, routed)).filter(Proof::must_serve);
+            rollouts.push(rollout);
         }
         rollout::wait_for_all(nodes, rollouts)
     }
 
-    /// The updates that an earlier command has begun. Warns of unchanged containers that do not work.
-    fn unfinished(&self, nodes: &mut Nodes) -> anyhow::Result<Vec<Rollout>> {
+    /// What an earlier command may have begun. Warns of other unchanged containers that do not work.
+    fn unfinished(
+        &self,
+        nodes: &mut Nodes,
+        routed: &[&str],
+        moves_traffic: bool,
+    ) -> anyhow::Result<Vec<Rollout>> {
         let mut rollouts = Vec::new();
         for name in self.file.containers.keys().filter(|name| !self.containers.contains_key(name)) {
             let Some(status) = Status::fetch(nodes, name.as_str())? else { continue };
-            if status.is_updating() {
-                let template = &self.cluster.containers[name].template;
-                rollouts.push(Rollout::new(name.as_str(), template, status.container()));
+            if status.is_updating() || moves_traffic {
+                let container = &self.cluster.containers[name];
+                let mut rollout =
+                    Rollout::new(name.as_str(), &container.template, status.container());
+                rollout.proof = Some(Proof::new(name.as_str(), container, routed));
+                rollouts.push(rollout);
             } else if let Some((replica, exit)) = status.failure(false) {
                 warn(name, &format!("{replica} {exit}"));
             } else if let Some(problem) = status.problem().filter(|_| status.lacks_nodes()) {

@@ -53,7 +53,32 @@ pub fn are_applied(world: &mut World) -> Result<()> {
         ["delete container hello-world", "delete container copy", "delete image hello-world"];
     apply(&second, &["--prune"], &deleted)?;
     wait::until("they are gone", WITHIN, || Ok(cluster.running(1)?.len() == 1))?;
-    expect_answer(cluster, "shop", "/", "2")
+    expect_answer(cluster, "shop", "/", "2")?;
+    apply(&(second + &route_to("shop")), &[], &["create route front"])?;
+    replace(cluster, &file)
+}
+
+fn route_to(service: &str) -> String {
+    format!("[[routes.front.rules]]\nbackends = [{{ service = '{service}' }}]\n")
+}
+
+/// Only a container that serves takes the place of `shop`, however often the file is applied.
+fn replace(cluster: &Cluster, file: &str) -> Result<()> {
+    let write = |name: &str, settings: &str| {
+        let route = route_to(name);
+        fs::write(file, format!("[containers.{name}]\nimage = 'shop'\n{settings}\n{route}"))
+    };
+    let prune = ["apply", file, "--prune"];
+    for (mode, problem) in [("fail", "code 3"), ("hang", "no replica serves")] {
+        write(mode, &format!("arguments = ['{mode}']\nupdate.deadline_ms = 3000"))?;
+        for words in [&prune[..2], &prune[..2], &prune] {
+            cluster.fails(words, &[problem, "no route has changed"])?;
+            expect_answer(cluster, "front", "/", "2")?;
+        }
+    }
+    write("next", "environment.VERSION = '3'")?;
+    cluster.prints(&prune, &["delete container shop"])?;
+    expect_answer(cluster, "front", "/", "3")
 }
 
 fn run_beside(cluster: &Cluster, program: &str) -> Result<()> {
