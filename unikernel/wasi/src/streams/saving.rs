@@ -41,7 +41,7 @@ impl Streams {
         for backlog in &mut streams.backlogs {
             *backlog = l.flag().then_some(0);
         }
-        // Otherwise a server shows itself when its call is entered next.
+        // Otherwise a server shows itself by a stream that it has accepted, or when its call is entered next.
         if !l.is_version_2 {
             streams.awaited = l.count(u16::MAX.into(), "listeners") as u16;
             streams.has_polled = l.flag();
@@ -54,6 +54,10 @@ impl Streams {
                 *waiting
                     .filter(|it| usize::from(**it) < WASI_BACKLOG_MAX)
                     .ok_or(Inconsistent("backlog"))? += 1;
+            }
+            if l.is_version_2 && !stream.is_outbound && stream.holder == Holder::Descriptor {
+                // The record does not say on which listener.
+                streams.note_waiting(0);
             }
             heap::push(&mut streams.streams, stream)?;
         }

@@ -80,6 +80,7 @@ fn a_file_of_release_0_2_0_is_resumed() {
     let archive = Archive::decode(include_bytes!("0.2.0.snapshot")).unwrap();
     let mut puppet =
         Puppet { process: archive.restore(START).unwrap(), ..Puppet::moving(Limits::default()) };
+    assert!(puppet.process.has_listened(), "it holds a connection that it has accepted");
     puppet.process.handle_calendar(99, START);
     assert_eq!((puppet.finish(), puppet.process.has_listened()), (Err(BLOCKED), true));
     puppet.process.streams_mut().connect(0).unwrap();
