@@ -85,6 +85,12 @@ pub(super) struct Departure {
     ended_at: Option<Instant>,
 }
 
+/// How long the target may take to fetch and load an image of this size.
+pub(crate) fn preparation_max(image_bytes: u32) -> Duration {
+    let loading_ms = u64::from(image_bytes >> 20) * MIGRATION_PREPARATION_PER_MIB_MS;
+    Duration::from_millis(MIGRATION_PREPARATION_MAX_MS + loading_ms)
+}
+
 impl Departure {
     pub(super) fn new(
         epoch: Epoch,
@@ -93,7 +99,6 @@ impl Departure {
         image_bytes: u32,
         now: Instant,
     ) -> Departure {
-        let loading_ms = u64::from(image_bytes >> 20) * MIGRATION_PREPARATION_PER_MIB_MS;
         Departure {
             epoch,
             next,
@@ -102,7 +107,7 @@ impl Departure {
             window: VecDeque::new(),
             confirmed: 0,
             repeat_at: now,
-            give_up_at: now + Duration::from_millis(MIGRATION_PREPARATION_MAX_MS + loading_ms),
+            give_up_at: now + preparation_max(image_bytes),
             round_bytes: 0,
             rounds: 0,
             sent_bytes: 0,

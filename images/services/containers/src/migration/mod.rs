@@ -26,6 +26,7 @@ use super::Containers;
 use super::outbox::{Awaited, Topic};
 use super::runs::{Assignment, RunningReplica};
 use arrival::Arrival;
+pub(super) use departure::preparation_max;
 use departure::{Departure, Progress};
 
 const CHUNKS: u8 = 0;

@@ -7,11 +7,12 @@ use service::{ErrorCode, Request, RequestId, Response, ServiceError};
 use shell::{Record, Value};
 
 use super::{NO_CONTAINER, NO_REPLICA, Pending};
+use crate::migration::preparation_max;
 use crate::outbox::Awaited;
 use crate::{Containers, arguments};
 
-/// A node that is cut off would never learn the end.
-const ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// Counts from the latest end of the preparation. A node that is cut off would never learn the end.
+const ENDS_WITHIN: Duration = Duration::from_secs(90);
 /// The figures follow the commit, unless the source is lost.
 const MEASURED_WITHIN: Duration = Duration::from_secs(1);
 const UNKNOWN: Response = Response::error(
@@ -20,19 +21,28 @@ const UNKNOWN: Response = Response::error(
 );
 
 /// What a request knows of its migration.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Wait {
     /// Its epoch, and when to respond at the latest.
     begun: Option<(Epoch, Instant)>,
     has_moved: bool,
+    image_bytes: u32,
 }
 
 impl Wait {
+    fn new(state: &State, id: &ReplicaId) -> Wait {
+        let image = state.replica(id).and_then(|replica| {
+            let revision = state.containers().get(&id.container)?.revision(replica.revision)?;
+            state.images().get(&revision.digest)
+        });
+        Wait { begun: None, has_moved: false, image_bytes: image.map_or(0, |it| it.size_bytes) }
+    }
+
     pub(super) fn begun(self, effect: state::Effect, now: Instant) -> Wait {
         let state::Effect::Migrating { epoch } = effect else {
             unreachable!("it is that of Migrate")
         };
-        Wait { begun: Some((epoch, now + ENDS_WITHIN)), ..self }
+        Wait { begun: Some((epoch, now + preparation_max(self.image_bytes) + ENDS_WITHIN)), ..self }
     }
 
     fn end<'a>(&self, state: &'a State) -> Option<&'a Move> {
@@ -55,7 +65,7 @@ impl Wait {
         self.due(state).filter(|due| *due <= now)?;
         let Some(end) = self.end(state) else { return Some(UNKNOWN) };
         if end.ending == Ending::Moved && end.measurement.is_none() && !self.has_moved {
-            *self = Wait { begun: Some((end.epoch, now + MEASURED_WITHIN)), has_moved: true };
+            (self.begun, self.has_moved) = (Some((end.epoch, now + MEASURED_WITHIN)), true);
             return None;
         }
         Some(describe(end))
@@ -93,7 +103,7 @@ impl Containers {
             self.outbox
                 .respond(id, Response::from(heading.with("result", "moved").with("dry_run", true)));
         } else {
-            self.pending.insert(id, Pending::Migration(Wait::default()));
+            self.pending.insert(id, Pending::Migration(Wait::new(state, &replica)));
             self.outbox.propose(Awaited::Request(id), Command::Migrate { replica, to }.encode());
         }
         Ok(())
@@ -165,8 +175,8 @@ mod tests {
         rig.run(Duration::from_millis(1));
         let (mut state, replica) = (rig.state().clone(), ReplicaId { container, number: 1 });
         let to = explain::migration_target(&state, &replica, Some(NodeKey(2))).unwrap();
-        let wait =
-            Wait::default().begun(state.suppose(&Command::Migrate { replica, to }).unwrap(), START);
+        let wait = Wait::new(&state, &replica)
+            .begun(state.suppose(&Command::Migrate { replica, to }).unwrap(), START);
         (state, wait, wait.begun.unwrap().0)
     }
 
@@ -201,10 +211,19 @@ mod tests {
     }
 
     #[test]
+    fn the_wait_outlasts_the_preparation_of_a_large_image() {
+        let (state, wait, epoch) = begin();
+        assert_eq!(wait.image_bytes, state.images().values().next().unwrap().size_bytes);
+        let wait = Wait { image_bytes: 128 << 20, ..wait }
+            .begun(state::Effect::Migrating { epoch }, START);
+        assert_eq!(wait.due(&state), Some(START + Duration::from_secs(120 + 4 * 128)));
+    }
+
+    #[test]
     fn a_failure_is_told_from_an_unknown_end() {
         let (mut state, mut wait, epoch) = begin();
         assert!(
-            text(wait.advance(&state, START + ENDS_WITHIN))
+            text(wait.advance(&state, START + Duration::from_secs(120)))
                 .starts_with("503 the migration has begun")
         );
         end(&mut state, epoch, Ending::TimedOut);
