@@ -93,6 +93,13 @@ impl Scheduler {
         }
     }
 
+    /// Whether the node cannot follow the log until replicas return memory. If it has also lost its lease,
+    /// all of them stop, even those with `keep_running`.
+    pub fn handle_store_blocked(&mut self, is_blocked: bool) {
+        self.agent.handle_store_blocked(is_blocked);
+        self.has_input = true;
+    }
+
     /// See [`State::set_clock_offset_ms`].
     pub fn handle_clock_offset(&mut self, offset_ms: i64) {
         self.state.set_clock_offset_ms(offset_ms);

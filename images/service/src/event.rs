@@ -42,6 +42,8 @@ pub enum Event<'a> {
     /// The service has this many bytes of [spare memory](crate::Resource::SpareMemory) from now on. If that
     /// is less than before, it must free the rest at once.
     SpareMemory(usize),
+    /// Whether committed entries or a snapshot wait for memory that the store has lent, from now on.
+    StoreBlocked(bool),
     /// A client has connected to a port of the service. [`Event::Ready`] follows.
     Accepted(Stream<'a>),
     /// A connection is established, has received data, or has room for more output. Data that is not received

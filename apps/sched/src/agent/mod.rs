@@ -46,6 +46,7 @@ pub(crate) struct Agent {
     is_stale: bool,
     next_look: Option<Instant>,
     permit: Permit,
+    is_store_blocked: bool,
 }
 
 impl Agent {
@@ -66,6 +67,7 @@ impl Agent {
             is_stale: true,
             next_look: None,
             permit: Permit::Stop,
+            is_store_blocked: false,
         }
     }
 
@@ -93,6 +95,10 @@ impl Agent {
 
     pub(crate) fn handle_state_change(&mut self) {
         self.is_stale = true;
+    }
+
+    pub(crate) fn handle_store_blocked(&mut self, is_blocked: bool) {
+        (self.is_store_blocked, self.is_stale) = (is_blocked, true);
     }
 
     pub(crate) fn handle_leader(&mut self, leader: Option<NodeKey>) {
@@ -158,6 +164,7 @@ impl Agent {
         }
         if self.is_stale || self.next_look.is_some_and(|at| at <= now) {
             let others = outbox.wake.take();
+            self.give_way(outbox);
             self.look(state, node, outbox, now);
             (self.is_stale, self.next_look, outbox.wake) = (false, outbox.wake, others);
         }
@@ -189,8 +196,16 @@ impl Agent {
     fn leave(&mut self, state: &State, outbox: &mut Outbox) {
         outbox.counters.lapses += u64::from(self.permit == Permit::Run);
         (self.lease, self.permit, self.is_stale) = (None, Permit::Stop, true);
+        self.give_way(outbox);
         let node = self.config.id;
         self.retain_runs(&|_, run| run.outlasts_session(state, node), Some(Exit::NodeLost), outbox);
+    }
+
+    /// The state that would stop these runs cannot arrive while they hold memory that the data needs.
+    fn give_way(&mut self, outbox: &mut Outbox) {
+        if self.is_store_blocked && self.permit == Permit::Stop {
+            self.runs.values_mut().for_each(|run| run.displace(outbox));
+        }
     }
 
     fn retain_runs(

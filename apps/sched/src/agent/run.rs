@@ -92,6 +92,8 @@ pub(super) struct Run {
     stage: Stage,
     /// Whether this node has had its program.
     has_run: bool,
+    /// Whether it has had to give up its memory, and has not started since.
+    is_displaced: bool,
     restarts: u32,
     /// Since when the current program waits for connections.
     listening: Option<Instant>,
@@ -121,9 +123,11 @@ impl Run {
             origin: record.origin,
             stage: Stage::Waiting,
             has_run: false,
+            is_displaced: false,
             restarts: record.restarts,
             listening: None,
-            restart_requests: record.restart_requests,
+            // A request may have come before this node has seen the replica.
+            restart_requests: if epoch == record.origin { 0 } else { record.restart_requests },
             is_restarting: false,
             failures: 0,
             last_exit: record.last_exit,
@@ -139,7 +143,17 @@ impl Run {
     /// Whether it goes on without a lease.
     pub(super) fn keeps_running(&self) -> bool {
         self.has_run
+            && !self.is_displaced
             && (self.revision.template.keeps_running() || Bug::EveryReplicaKept.is_planted())
+    }
+
+    /// From now on it holds no memory without a lease.
+    pub(super) fn displace(&mut self, outbox: &mut Outbox) {
+        self.is_displaced = true;
+        if let Stage::Receiving { .. } = self.stage {
+            self.stop(Stage::Waiting, None, outbox);
+            self.failure = Some(Ending::NodeLost);
+        }
     }
 
     /// The session of its node has ended, and has taken it out of the mesh. Returns whether it goes on.
@@ -269,6 +283,8 @@ impl Run {
             && !matches!(self.stage, Stage::Ended(_))
         {
             (self.is_restarting, self.failures) = (true, 0);
+            // Users wait for the count, which a first start does not raise.
+            self.restarts = self.restarts.saturating_add((!self.has_run).into());
         }
         if self.is_restarting {
             self.drain(&container.policy, outbox, now);
@@ -291,7 +307,7 @@ impl Run {
         let is_leaving = self.next.is_some() && !Bug::RestartWhileMigrating.is_planted();
         if self.stage == Stage::Waiting && may_start && !is_leaving {
             self.restarts = self.restarts.saturating_add(self.has_run.into());
-            (self.stage, self.has_run) = (Stage::Starting, true);
+            (self.stage, self.has_run, self.is_displaced) = (Stage::Starting, true, false);
             outbox.counters.starts += 1;
             let (replica, revision) = (self.id.clone(), self.revision.clone());
             outbox.push(Output::Start {
@@ -337,8 +353,8 @@ impl Run {
 
     /// The replica is migrating to this node, and `record` is still that of its source.
     pub(super) fn await_arrival(&mut self, record: &Replica, has_image: bool, outbox: &mut Outbox) {
-        if self.stage == Stage::Waiting && has_image {
-            self.stage = Stage::Receiving { is_complete: false };
+        if self.stage == Stage::Waiting && has_image && self.failure.is_none() {
+            (self.stage, self.is_displaced) = (Stage::Receiving { is_complete: false }, false);
             let (replica, revision) = (self.id.clone(), self.revision.clone());
             let (epoch, origin, from) = (self.epoch, record.origin, record.node);
             outbox.push(Output::Receive { replica, epoch, origin, revision, from });

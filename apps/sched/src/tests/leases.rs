@@ -6,10 +6,10 @@ use base::limits::{
 };
 use base::{Instant, LogIndex};
 
-use super::{Bench, PLENTY, digest, place, specification};
+use super::{Bench, PLENTY, digest, name, place, replica, specification};
 use crate::encoding::encode;
 use crate::message::Message;
-use crate::state::{Capacities, Exit, Step};
+use crate::state::{Capacities, Command, Exit, Phase, Step};
 use crate::{Config, Epoch, NodeKey, Output, Scheduler};
 
 const END_MS: u64 = SCHED_LEASE_MS - SCHED_LEASE_MARGIN_MS;
@@ -83,6 +83,47 @@ fn a_node_that_is_only_slow_suspends_its_programs_for_a_while() {
         assert_eq!(grant(owner, bench.session(2), at, at), is_restarted);
         assert!(owner.may_run(Epoch(1), Instant::from_millis(at)));
     }
+}
+
+#[test]
+fn a_restart_counts_even_if_the_replica_has_not_run_yet() {
+    for has_seen_replica in [true, false] {
+        let mut bench = pair();
+        bench.apply(&Command::Extend).unwrap();
+        let owner = &mut scheduler(&bench, 2, 1);
+        let earlier = if has_seen_replica { outputs(owner, 0) } else { Vec::new() };
+        for output in earlier {
+            if let Output::Propose { ticket, .. } = output {
+                owner.handle_outcome(ticket, false, Instant::ORIGIN);
+            }
+        }
+        bench.apply(&Command::Restart { name: name("web"), number: Some(1) }).unwrap();
+        owner.restore(&bench.state.save()).unwrap();
+        for output in outputs(owner, 2_000) {
+            if let Output::Propose { command, .. } = output {
+                bench.apply(&Command::decode(&command).unwrap()).unwrap();
+            }
+        }
+        let record = bench.state.replica(&replica("web", 1)).unwrap();
+        assert_eq!((record.restarts, record.last_exit), (1, Some(Exit::Operator)));
+    }
+}
+
+#[test]
+fn a_blocked_store_ends_an_arrival_only_without_a_lease() {
+    let mut bench = pair();
+    bench.observe(2, &replica("web", 1), Some(Phase::Healthy));
+    bench.join(3, PLENTY).unwrap();
+    bench.migrate("web", 1, 3).unwrap();
+    let target = &mut scheduler(&bench, 3, 1);
+    let count = |outputs: Vec<Output>| {
+        let receives = outputs.iter().filter(|it| matches!(it, Output::Receive { .. })).count();
+        (receives, outputs.iter().filter(|it| matches!(it, Output::Stop { .. })).count())
+    };
+    assert_eq!(count(outputs(target, 0)), (1, 0));
+    grant(target, bench.session(3), 0, 1);
+    target.handle_store_blocked(true);
+    assert_eq!([2, END_MS, 60_000].map(|at| count(outputs(target, at))), [(0, 0), (0, 0), (0, 1)]);
 }
 
 #[test]

@@ -78,8 +78,15 @@ impl Node {
         self.follow_loan(now);
     }
 
-    /// If the snapshot needs memory that is lent, the cluster has taken the replicas that use it from this
-    /// node, and they stop with its lease.
+    /// Whether committed data needs memory that is lent. Then the cluster has taken the replicas that use it
+    /// from this node, which cannot learn that from its state.
+    pub(super) fn is_blocked_by_loan(&self) -> bool {
+        let (Incoming { entries, parts, .. }, machine) = (&self.incoming, self.state.machine());
+        !(entries.is_empty() && parts.is_empty())
+            && machine.is_short_by_lending()
+            && !machine.can_reclaim()
+    }
+
     fn can_restore(&self) -> bool {
         !self.incoming.parts.is_empty() && !self.state.machine().is_short_by_lending()
     }

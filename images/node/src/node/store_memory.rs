@@ -18,6 +18,7 @@ pub(super) struct Lending {
     /// Who waits for memory.
     borrower: Option<(&'static Definition, Ticket)>,
     told_bytes: u64,
+    is_blocked: bool,
     loan: Loan,
     /// Who wants how much spare memory …
     spare_wanted: Option<(&'static Definition, usize)>,
@@ -57,8 +58,12 @@ impl Node {
         self.follow_loan(now);
     }
 
-    /// Tells services that their memory is free, and how much the data takes.
+    /// Tells services that their memory is free or needed, and how much the data takes.
     pub(super) fn follow_loan(&mut self, now: Instant) {
+        let is_blocked = self.is_blocked_by_loan();
+        if is_blocked != core::mem::replace(&mut self.lending.is_blocked, is_blocked) {
+            self.services.broadcast(&|| Event::StoreBlocked(is_blocked), now);
+        }
         let machine = self.state.machine();
         let spare = &mut self.about.memory.spare_lent;
         if let Some(bytes) = self

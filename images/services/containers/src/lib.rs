@@ -197,8 +197,9 @@ impl Containers {
         let state = self.scheduler.state();
         self.logs.prune(state, self.id.into(), &self.runs);
         self.tunnels.handle_state(&self.scheduler, now);
-        // While it has its allocation, a replica that starts again finds its program.
-        let host = state.room().host(self.id.into());
+        // While it has its allocation, a replica that starts again finds its program. If the store
+        // waits for memory, the state is behind, and the allocation may be gone.
+        let host = state.room().host(self.id.into()).filter(|_| !self.memory.is_recalled);
         self.programs.prune(&|digest| {
             let mut allocations = host.iter().flat_map(|host| &host.allocations);
             allocations.any(|it| it.revision.digest == *digest)
@@ -309,6 +310,10 @@ impl Service for Containers {
             Event::Unreachable(peer) => {
                 self.tunnels.handle_unreachable(peer, now);
                 self.give_up_migrations_to(peer, now);
+            }
+            Event::StoreBlocked(is_blocked) => {
+                (self.memory.is_recalled, self.is_state_changed) = (is_blocked, true);
+                self.scheduler.handle_store_blocked(is_blocked);
             }
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),

@@ -84,6 +84,7 @@ impl Containers {
         if let Some((assignment, exit)) = assignment.zip(reason) {
             let (level, advice) = match exit {
                 Exit::Operator => (Level::Info, ""),
+                _ if self.memory.is_recalled => (Level::Warn, ", and the data needs its memory"),
                 _ if assignment.keeps_running() => (Level::Warn, ""),
                 _ => (Level::Warn, ", as no majority was in reach (see --without-majority)"),
             };

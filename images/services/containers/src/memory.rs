@@ -23,6 +23,8 @@ pub(super) struct Memory {
     /// For all small programs, and as much for an upload or a snapshot.
     pub(super) program_bytes: usize,
     pub(super) log_bytes: usize,
+    /// Whether the store cannot follow the log until some of the loan is returned.
+    pub(super) is_recalled: bool,
     /// What it has asked for last, and how much of that it has.
     asked: Loan,
     lent: Loan,
@@ -35,7 +37,7 @@ impl Memory {
         let (program_bytes, data_bytes) = ((spare - log_bytes) / 2, sizes.data_bytes as u64);
         let is_enough = program_bytes >= PROGRAMS_MIN_BYTES && data_bytes > DATA_MIN_BYTES;
         let (shared_bytes, (asked, lent)) = (u64::from(is_enough) * data_bytes, Default::default());
-        Memory { shared_bytes, program_bytes, log_bytes, asked, lent }
+        Memory { shared_bytes, program_bytes, log_bytes, is_recalled: false, asked, lent }
     }
 
     pub(super) fn lent_bytes(&self) -> usize {

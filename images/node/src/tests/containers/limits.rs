@@ -44,16 +44,20 @@ fn only_written_memory_counts_and_each_limit_names_its_option() {
     assert!(log.contains("the limit is 262144; no option raises that"), "{log}");
 }
 
+/// Each segment takes a chunk: 6 MiB, which is more than all small programs have.
+pub(super) fn large_program() -> Vec<u8> {
+    let data: String =
+        (0..1_536).map(|it| format!(r#"(data (i32.const {}) "x")"#, it << 12)).collect();
+    assemble(&format!(
+        r#"(module (memory (export "memory") 96) {data} (func (export "_start") (loop br 0)))"#
+    ))
+}
+
 #[test]
 fn large_code_borrows_the_memory_of_the_data_once_and_returns_it() {
     let mut world = World::with_containers();
     let capacity = |world: &World| world.node.kv().unwrap().machine().memory_max_bytes();
-    // Each segment takes a chunk: 6 MiB, which is more than all small programs have.
-    let data: String =
-        (0..1_536).map(|it| format!(r#"(data (i32.const {}) "x")"#, it << 12)).collect();
-    let binary = assemble(&format!(
-        r#"(module (memory (export "memory") 96) {data} (func (export "_start") (loop br 0)))"#
-    ));
+    let binary = large_program();
     let whole = capacity(&world);
     run(&mut world, "web", &server(200, "v1"), json!({}));
     let borrowed = get(&mut world, "/v1/schedule")["borrowed_bytes"].as_u64().unwrap();

@@ -69,6 +69,55 @@ fn data_and_replicas_get_what_the_other_leaves() {
     assert_eq!((capacity(&world), fill(&mut world)), (whole, full));
 }
 
+/// Node 1 is cut off with the only replica, and the others fill the store. Overwrites shorten their logs.
+fn catch_up(binary: &[u8], settings: Value, overwrites: usize) -> World {
+    let mut world = World::with_three_nodes();
+    succeed(&mut world, "PUT", "/v1/images/web", binary);
+    world.pass_ms(500);
+    for node in [3, 4] {
+        succeed(&mut world, "PUT", &format!("/v1/schedule/nodes/{node}/drain"), b"");
+    }
+    run(&mut world, "web", binary, settings);
+    world.pass_ms(1_000);
+    assert_eq!(get(&mut world, "/v1/schedule")["replicas"].as_array().unwrap().len(), 1);
+    let left = capacity(&world);
+
+    world.is_cut_off = true;
+    world.pass_ms(14_000);
+    for number in (0..28).cycle().take(28 + overwrites) {
+        let words = vec!["SET".into(), format!("k{number}").into(), vec![b'v'; MIB / 2].into()];
+        let now = world.now();
+        world.node_mut(3).execute(words, now);
+        (0..100).for_each(|_| world.step());
+    }
+    let ahead = world.node_mut(3).kv().unwrap();
+    let applied = ahead.applied();
+    assert!(ahead.machine().memory_bytes() > left);
+
+    world.is_cut_off = false;
+    world.pass_ms(8_000);
+    assert!(world.node.kv().unwrap().applied() >= applied, "{overwrites} overwrites");
+    assert_eq!(get(&mut world, "/v1/schedule")["replicas"], json!([]));
+    world
+}
+
+#[test]
+fn a_replica_that_keeps_running_gives_way_to_the_data_that_its_node_has_missed() {
+    let resources = json!({ "memory_bytes": 9 * MIB });
+    let settings = json!({ "without_majority": "keep_running", "resources": resources });
+    // The node gets entries, or a snapshot.
+    for (overwrites, lost) in [(0, "node"), (40, "lease")] {
+        let world = catch_up(&server(200, "v1"), settings.clone(), overwrites);
+        let reason = format!("it lost its {lost}, and the data needs its memory");
+        assert!(world.node.log().lines().any(|it| it.text.contains(&reason)));
+    }
+}
+
+#[test]
+fn large_code_gives_way_to_a_snapshot() {
+    catch_up(&super::limits::large_program(), json!({ "resources": { "cpu_millis": 1 } }), 40);
+}
+
 #[test]
 fn replicas_leave_some_memory_to_an_empty_store() {
     let mut world = World::with_containers();
