@@ -316,3 +316,17 @@ fn an_upload_that_stalls_delays_the_next_one_only_for_a_while() {
     succeed(&mut world, "PUT", "/v1/images/b", &server(200, "v2"));
     assert_eq!(statuses(&world.send_bytes(&[stalled], rest)[0]), ["503"]);
 }
+
+#[test]
+fn an_upload_waits_for_the_room_of_a_deleted_image() {
+    let (world, valid) = (&mut World::with_containers(), server(200, "v1"));
+    let free = get(world, "/v1/schedule")["disk_free_bytes"].as_u64().unwrap() as usize;
+    // An image of this size takes one more block.
+    succeed(world, "PUT", "/v1/images/old", &padded(valid.clone(), free - 16_384));
+    assert_eq!(call(world, "PUT", "/v1/images/new", &valid).0, 507);
+    succeed(world, "DELETE", "/v1/images/old", b"");
+    let (connection, head) = (world.connect(), head("PUT", "/v1/images/new", valid.len()));
+    assert_eq!(world.send_bytes(&[connection], &[head, valid].concat()), [""]);
+    world.pass_ms(base::limits::SCHED_IMAGE_GRACE_MS as usize + 500);
+    assert_eq!(statuses(&world.send(connection, "")), ["200"]);
+}

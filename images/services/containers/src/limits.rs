@@ -85,7 +85,6 @@ pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
         file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
         inodes: (memory as usize / 1_024).clamp(INODES_MIN, WASI_INODES_MAX),
         log_bytes: CONTAINER_LOG_BYTES,
-        ..wasi::Limits::default()
     }
 }
 

@@ -32,7 +32,7 @@ impl Containers {
             return self.execute(slice, now);
         }
         slice.fill(&mut || {
-            self.uploads.work(&mut self.blobs.store, &mut self.outbox, now);
+            self.uploads.work(&mut self.blobs.store, self.scheduler.state(), &mut self.outbox, now);
             self.start_next(now);
             self.has_preparations()
         });

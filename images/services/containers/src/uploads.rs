@@ -6,13 +6,14 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::rc::Rc;
 
-use base::limits::UPLOAD_IDLE_MAX_MS;
+use base::limits::{SCHED_IMAGE_GRACE_MS, UPLOAD_IDLE_MAX_MS};
 use base::{Duration, Instant};
 use blobs::Store;
 use bytes::{Buf, Bytes};
 use crypto::Digest;
 use net::http;
 use sched::Name;
+use sched::state::State;
 use service::{Effect, ErrorCode, NEXT_PART, Request, RequestId, Response, ServiceError, invalid};
 use wasm::Translator;
 
@@ -21,6 +22,9 @@ use super::slices::STEP_BYTES;
 use super::{arguments, programs};
 
 const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);
+/// On a full disk, an upload waits this long for the room of deleted images, and tries this often.
+const ROOM_WAIT_MAX: Duration = Duration::from_millis(SCHED_IMAGE_GRACE_MS + 2_000);
+const ROOM_RETRY: Duration = Duration::from_millis(250);
 const GIVEN_UP: ServiceError =
     ServiceError::new(ErrorCode::Busy, "the upload has stalled, and was given up: send it again");
 
@@ -59,6 +63,9 @@ struct Upload {
     translator: Option<Box<Translator>>,
     size_bytes: usize,
     stage: Stage,
+    /// Once it has waited for room: until when it may, and when it tries next.
+    waits_until: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 pub(super) struct Uploads {
@@ -116,14 +123,16 @@ impl Uploads {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        match self.current.as_ref().map(|upload| &upload.stage) {
-            Some(Stage::Receiving { until }) => Some(*until),
-            _ => None,
+        match self.current.as_ref()? {
+            Upload { stage: Stage::Receiving { until }, .. } => Some(*until),
+            upload => upload.retry_at,
         }
     }
 
     pub(super) fn handle_timeout(&mut self, store: &mut Store, now: Instant) {
-        if self.poll_timeout().is_some_and(|until| until <= now) {
+        if self.current.as_mut().and_then(|it| it.retry_at.take_if(|at| *at <= now)).is_some() {
+            self.handle_writable();
+        } else if self.poll_timeout().is_some_and(|until| until <= now) {
             self.give_up(store);
         }
     }
@@ -134,10 +143,16 @@ impl Uploads {
     }
 
     /// Does a bounded amount of work.
-    pub(super) fn work(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
+    pub(super) fn work(
+        &mut self,
+        store: &mut Store,
+        state: &State,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) {
         let budget = self.limits.translated_bytes;
         if let Some(Err(error)) =
-            self.current.as_mut().map(|it| it.work(budget, store, outbox, now))
+            self.current.as_mut().map(|it| it.work(budget, store, state, outbox, now))
         {
             self.fail(error, store, outbox);
         }
@@ -176,7 +191,15 @@ impl Uploads {
                 let (connection, stage) =
                     (part.connection, Stage::Receiving { until: Instant::ORIGIN });
                 self.current
-                    .insert(Upload { connection, write, translator, size_bytes: 0, stage })
+                    .insert(Upload {
+                        connection,
+                        write,
+                        translator,
+                        size_bytes: 0,
+                        stage,
+                        waits_until: None,
+                        retry_at: None,
+                    })
                     .take(part);
             }
             Err(error) => outbox
@@ -211,6 +234,7 @@ impl Upload {
         &mut self,
         budget_bytes: usize,
         store: &mut Store,
+        state: &State,
         outbox: &mut Outbox,
         now: Instant,
     ) -> Result<(), ServiceError> {
@@ -227,9 +251,17 @@ impl Upload {
                     .map_err(|it| invalid(programs::explain(it, budget_bytes)))?,
             );
         } else if !part.unwritten.is_empty() {
-            let count = store
-                .write(self.write, &part.unwritten)
-                .map_err(|it| not_stored(it, self.size_bytes, store))?;
+            let written = store.write(self.write, &part.unwritten);
+            let is_full = matches!(written, Err(blobs::Error::Full));
+            if is_full && store.digests().any(|digest| !state.images().contains_key(&digest)) {
+                self.waits_until.get_or_insert(now + ROOM_WAIT_MAX);
+            }
+            self.retry_at =
+                self.waits_until.filter(|until| is_full && now < *until).map(|_| now + ROOM_RETRY);
+            let count = match self.retry_at {
+                Some(_) => 0,
+                None => written.map_err(|it| not_stored(it, self.size_bytes, store))?,
+            };
             part.unwritten.advance(count);
             *is_blocked = count == 0;
         } else if !part.is_last {
@@ -255,8 +287,8 @@ fn not_stored(error: blobs::Error, size_bytes: usize, store: &Store) -> ServiceE
         blobs::Error::Full => (
             ErrorCode::Full,
             format_args!(
-                "it needs at least {size_bytes} bytes, and all images together get {}, an eighth of the \
-                 disk: delete images, or create the cluster with larger disks ('coterie up --disk-size')",
+                "it needs at least {size_bytes} bytes, which other images do not leave of the {} that all \
+                 get: delete images, or create the cluster with larger disks ('coterie up --disk-size')",
                 store.capacity_bytes()
             ),
         ),
