@@ -321,7 +321,7 @@ mod tests {
         let error = saved(MOST + 1).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the state of state machine 9 has 393217 bytes, more than 393216"
+            "the state of state machine 9 has 413697 bytes, more than 413696"
         );
     }
 }
