@@ -184,6 +184,20 @@ impl Codec for Observation {
 }
 
 impl Command {
+    /// Names an image. `code_bytes` is what its code borrows from the store, or 0 if it borrows nothing.
+    pub fn put_image(
+        name: Name,
+        digest: Digest,
+        size_bytes: u32,
+        members: u16,
+        code_bytes: u32,
+    ) -> Command {
+        match code_bytes {
+            0 => Command::PutImage { name, digest, size_bytes, members },
+            _ => Command::PutLargeImage { name, digest, size_bytes, members, code_bytes },
+        }
+    }
+
     /// The bytes to propose.
     pub fn encode(&self) -> Vec<u8> {
         encoding::encode(self)

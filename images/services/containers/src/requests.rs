@@ -116,10 +116,7 @@ impl Containers {
         let Stored { id, name, size_bytes, code_bytes } = stored;
         let pending = Pending::Image { name: name.clone(), digest, is_applied: false };
         let members = self.peers.len() as u16 + 1;
-        let command = match code_bytes {
-            0 => Command::PutImage { name, digest, size_bytes, members },
-            _ => Command::PutLargeImage { name, digest, size_bytes, members, code_bytes },
-        };
+        let command = Command::put_image(name, digest, size_bytes, members, code_bytes);
         self.propose(id, &command, pending, code_bytes as usize <= self.memory.program_bytes);
     }
 

@@ -107,11 +107,7 @@ fn with_image(
     };
     let mut copy = state.clone();
     let size_bytes = bytes.try_into().unwrap_or(u32::MAX);
-    let put = match code_bytes {
-        0 => Command::PutImage { name, digest, size_bytes, members: 1 },
-        _ => Command::PutLargeImage { name, digest, size_bytes, members: 1, code_bytes },
-    };
-    copy.suppose(&put).map_err(refused)?;
+    copy.suppose(&Command::put_image(name, digest, size_bytes, 1, code_bytes)).map_err(refused)?;
     for (&node, &Node { session, .. }) in state.nodes() {
         if copy.resolve(image).is_none() {
             let (view, images) = (copy.index(), [(digest, true)].into());

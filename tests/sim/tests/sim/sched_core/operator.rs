@@ -163,11 +163,8 @@ impl World {
         machine.disk.insert(digest);
         machine.scheduler.as_mut().unwrap().handle_image(digest, true, now);
         self.drain(index);
-        let (name, size_bytes, members) = (name(image), 9, 1);
-        let command = match u32::from(self.is_operated) * u32::from(digest.0[1]) * (10 << 20) {
-            0 => Command::PutImage { name, digest, size_bytes, members },
-            code_bytes => Command::PutLargeImage { name, digest, size_bytes, members, code_bytes },
-        };
+        let code_bytes = u32::from(self.is_operated) * u32::from(digest.0[1]) * (10 << 20);
+        let command = Command::put_image(name(image), digest, 9, 1, code_bytes);
         self.propose(index, None, command.encode());
     }
 
