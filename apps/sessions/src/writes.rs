@@ -57,6 +57,8 @@ pub(crate) struct Writes<S> {
     agenda: SortedQueue<(Instant, u64), ()>,
     /// Invariant: the total length of all commands.
     bytes: usize,
+    /// The limit of `bytes`.
+    pub bytes_max: usize,
 }
 
 impl<S: Copy + Ord> Writes<S> {
@@ -68,6 +70,7 @@ impl<S: Copy + Ord> Writes<S> {
             by_stream: BTreeSet::new(),
             agenda: SortedQueue::default(),
             bytes: 0,
+            bytes_max: limits::KV_WRITES_IN_FLIGHT_MAX_BYTES,
         }
     }
 
@@ -89,7 +92,7 @@ impl<S: Copy + Ord> Writes<S> {
     /// Whether there is room for a write whose command has this many bytes.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.next - self.low_water() < limits::KV_WRITES_IN_FLIGHT_MAX as u64
-            && self.bytes + bytes <= limits::KV_WRITES_IN_FLIGHT_MAX_BYTES
+            && self.bytes + bytes <= self.bytes_max
     }
 
     /// Adds a write and assigns its sequence number. It is due immediately.
@@ -208,7 +211,7 @@ impl<S: Copy + Ord> Writes<S> {
     pub fn check_invariants(&self) {
         let bytes: usize = self.pending.values().map(|pending| pending.draft.length()).sum();
         assert_eq!(self.bytes, bytes, "the bytes are the sum of all bytes");
-        assert!(bytes <= limits::KV_WRITES_IN_FLIGHT_MAX_BYTES, "the bytes under way have a limit");
+        assert!(bytes <= self.bytes_max, "the bytes under way have a limit");
         assert!(
             self.next - self.low_water() <= limits::KV_WRITES_IN_FLIGHT_MAX as u64,
             "sequences stay within their window"

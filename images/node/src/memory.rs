@@ -30,9 +30,9 @@ const NODE_BYTES: usize = MIB;
 const REPLIES_BYTES: usize = 11_500_000;
 /// The store needs room for an entry that is being applied, for replies, and for some data.
 const STORE_MIN_BYTES: usize = RESERVE_BYTES + ClientMemory::MIN.values + 256 * KIB;
-/// For commands, replies and writes in progress.
-const CLIENTS_MIN_BYTES: usize =
-    limits::KV_CLIENT_MEMORY_MIN_BYTES + limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
+/// The store of release 0.2.0 on the smallest machine, with its hash table. That data must still fit,
+/// although the image has grown.
+const STORE_RELEASED_BYTES: usize = 3_920_000;
 /// A node accepts one more connection for this much additional memory.
 const BYTES_PER_CONNECTION: usize = 20 * KIB;
 /// Even when all connections are open, one in so many can have large buffers …
@@ -61,6 +61,8 @@ pub(crate) struct MemoryPlan {
     pub(crate) snapshots: usize,
     /// Commands and replies of clients.
     pub(crate) clients: usize,
+    /// Writes that wait for consensus.
+    pub(crate) writes: usize,
     /// Client connections and their buffers.
     pub(crate) connections: ConnectionBudget,
     /// Messages between nodes.
@@ -90,7 +92,8 @@ impl MemoryPlan {
             spare_lent: 0,
             log: 2_560 * KIB + more / 32,
             snapshots: 320 * KIB,
-            clients: CLIENTS_MIN_BYTES + more / 32,
+            clients: ClientMemory::MIN.buffers + more / 32,
+            writes: ClientMemory::MIN.writes,
             connections: ConnectionBudget::new(
                 clients,
                 LARGE_MIN + clients / CONNECTIONS_PER_LARGE,
@@ -102,6 +105,8 @@ impl MemoryPlan {
 
             tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
         };
+        let spare = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES);
+        plan.writes = (plan.writes + spare).min(limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
         plan.store = rest - rest / TABLE_PART;
         if plan.store < STORE_MIN_BYTES {
@@ -131,7 +136,7 @@ impl MemoryPlan {
 
     fn sum(&self) -> usize {
         let own: usize = SERVICES.iter().map(|service| self.own_bytes(service)).sum();
-        let clients = self.clients + self.connections.bytes;
+        let clients = self.clients + self.writes + self.connections.bytes;
         let consensus = self.log + self.snapshots + self.links;
         self.store + consensus + clients + own + self.services + self.tracing.bytes()
     }
@@ -195,6 +200,18 @@ mod tests {
             assert!(plan.data_bytes() > before, "{heap}: {plan:?}");
             before = plan.data_bytes();
         }
+    }
+
+    #[test]
+    fn a_larger_image_takes_from_pending_writes_before_it_takes_from_the_data() {
+        // The heap and the store of release 0.2.0 on a machine of 32 MiB.
+        let (heap, store) = (24_215_552, 3_828_759);
+        for growth in [0, 512 * KIB, MIB] {
+            let plan = MemoryPlan::of(heap - growth).expect("it is enough");
+            assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
+        }
+        let larger = MemoryPlan::of(heap + MIB).expect("it is enough");
+        assert_eq!(larger.writes, limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
     }
 
     #[test]

@@ -365,6 +365,9 @@ pub const KV_PIPELINE_WRITES_MAX_KIB: u16 = 512;
 /// Maximum size of pending writes of a node's clients; further ones wait.
 pub const KV_WRITES_IN_FLIGHT_MAX_BYTES: usize = 2_304 * 1024;
 
+/// The same on the smallest machines: the longest write, and short ones beside it.
+pub const KV_WRITES_IN_FLIGHT_MIN_BYTES: usize = ENTRY_PAYLOAD_MAX_BYTES + 64 * 1024;
+
 /// Maximum size of a reply to a read (`MGET`); a command that would exceed it is rejected.
 pub const KV_REPLY_MAX_BYTES: usize = 2 * 1024 * 1024;
 

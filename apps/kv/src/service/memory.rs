@@ -36,6 +36,8 @@ pub struct ClientMemory {
     /// Orphaned values: no longer in the store, but needed by unsent replies. They use the memory of the
     /// store.
     pub values: usize,
+    /// Writes that wait for consensus.
+    pub writes: usize,
 }
 
 impl ClientMemory {
@@ -43,11 +45,15 @@ impl ClientMemory {
     pub const MIN: ClientMemory = ClientMemory {
         buffers: limits::KV_CLIENT_MEMORY_MIN_BYTES,
         values: crate::machine::RESERVE_BYTES + SPARE_BYTES,
+        writes: limits::KV_WRITES_IN_FLIGHT_MIN_BYTES,
     };
 
     /// For tests and tools.
-    pub const DEFAULT: ClientMemory =
-        ClientMemory { values: limits::KV_CLIENT_MEMORY_MIN_BYTES, ..ClientMemory::MIN };
+    pub const DEFAULT: ClientMemory = ClientMemory {
+        values: limits::KV_CLIENT_MEMORY_MIN_BYTES,
+        writes: limits::KV_WRITES_IN_FLIGHT_MAX_BYTES,
+        ..ClientMemory::MIN
+    };
 }
 
 /// The memory limits and their enforcement.
@@ -63,10 +69,12 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(ClientMemory { buffers, values }: ClientMemory) -> Memory {
-        let ClientMemory { buffers: buffers_min, values: values_min } = ClientMemory::MIN;
-        let (buffers, values) = (buffers.max(buffers_min), values.max(values_min));
-        let limits = ClientMemory { buffers, values };
+    pub(super) fn new(memory: ClientMemory) -> Memory {
+        let limits = ClientMemory {
+            buffers: memory.buffers.max(ClientMemory::MIN.buffers),
+            values: memory.values.max(ClientMemory::MIN.values),
+            ..memory
+        };
         Memory { limits, owned: limits, favoured: None, look_at: None }
     }
 
@@ -105,7 +113,7 @@ impl KvService {
     }
 
     fn is_short_of_memory(&self) -> bool {
-        let ClientMemory { buffers, values } = self.memory.limits;
+        let ClientMemory { buffers, values, .. } = self.memory.limits;
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
             || self.machine.owes_memory_of_replies()
@@ -113,7 +121,7 @@ impl KvService {
 
     /// Whether less than `spare` bytes are left.
     fn is_out_of_memory(&self, spare: usize) -> bool {
-        let ClientMemory { buffers, values } = self.memory.limits;
+        let ClientMemory { buffers, values, .. } = self.memory.limits;
         self.buffered_bytes + spare > buffers || self.machine.orphan_bytes() + spare > values
     }
 

@@ -217,6 +217,7 @@ impl KvService {
         now: Instant,
     ) -> KvService {
         let mut coordinator = Coordinator::new(config, wall_ms, now);
+        coordinator.set_write_bytes_max(memory.writes);
         coordinator.observe_clock(machine.sessions(), now);
         coordinator.set_first_release(machine.settings().version == 0);
         KvService {

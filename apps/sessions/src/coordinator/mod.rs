@@ -177,6 +177,11 @@ impl<S: Copy + Ord> Coordinator<S> {
         self.prefix = prefix;
     }
 
+    /// Limits the total size of pending writes, before the first one starts.
+    pub fn set_write_bytes_max(&mut self, bytes: usize) {
+        self.writes.bytes_max = bytes.max(base::limits::KV_WRITES_IN_FLIGHT_MIN_BYTES);
+    }
+
     /// Sets whether entries are written in the formats of the first release, which has only one state
     /// machine. Writes for other state machines wait until this is disabled.
     pub fn set_first_release(&mut self, is_first_release: bool) {

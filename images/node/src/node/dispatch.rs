@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::{Instant, limits};
+use base::Instant;
 use kv::KvService;
 use kv::command::ServiceCommand;
 use kv::service::{ClientMemory, Config, Output as StoreOutput, Proposal, ProposalError};
@@ -187,9 +187,8 @@ impl Node {
         let config = Config { id: self.about.settings.id, epoch };
         self.probe.get().set_epoch(epoch);
         let wall_ms = self.timekeeper.wall_ms(now);
-        let MemoryPlan { clients, replies: values, .. } = self.about.memory;
-        let buffers = clients - limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
-        let memory = ClientMemory { buffers, values };
+        let MemoryPlan { clients: buffers, replies: values, writes, .. } = self.about.memory;
+        let memory = ClientMemory { buffers, values, writes };
         let last = self.replica.member().map(|member| member.raft.status(now).last_index);
         self.state.begin_serving(|machine| {
             let mut kv = KvService::with_machine(config, machine, memory, wall_ms, now)

@@ -39,7 +39,7 @@ pub(crate) fn shares(view: &View<'_>) -> Vec<Share> {
         share("store", plan.store - lent, view.kv.map_or(0, |kv| kv.store_bytes)),
         share("log", plan.log, view.raft.map_or(0, |raft| raft.status(view.now).cached_bytes)),
         share("snapshots", plan.snapshots, view.snapshot_activity.waiting_bytes()),
-        share("clients", plan.clients + plan.connections.bytes, clients),
+        share("clients", plan.clients + plan.writes + plan.connections.bytes, clients),
         share("links", plan.links, view.links.map_or(0, |links| links.memory().used)),
     ];
     let tracing = plan.tracing.bytes() + plan.spare_lent;

@@ -25,7 +25,8 @@ const STORE: [u8; PREFIX_BYTES] = *b"stor";
 const SETTINGS: [u8; PREFIX_BYTES] = *b"sett";
 
 /// Maximum memory for the clients of a node, in bytes.
-const CLIENT_MEMORY: ClientMemory = ClientMemory { buffers: 16 << 20, values: 16 << 20 };
+const CLIENT_MEMORY: ClientMemory =
+    ClientMemory { buffers: 16 << 20, values: 16 << 20, ..ClientMemory::DEFAULT };
 
 /// Injected faults: their probability per event in percent, and the maximum delay of messages.
 #[derive(Clone, Copy, Debug, Default)]

@@ -13,6 +13,8 @@ const CLIENTS: usize = 1_000;
 /// Together with the clients, their connections to the instance are more than a node has for clients.
 const AT_ONCE: usize = 100;
 const VALUE_BYTES: usize = 10_000;
+/// What release 0.2.0 stores.
+const VALUES: usize = 120;
 
 /// Nodes of 32 MiB serve all clients, and keep their data.
 pub fn serves(world: &mut World) -> Result<()> {
@@ -22,10 +24,14 @@ pub fn serves(world: &mut World) -> Result<()> {
     add_instance(&cluster, "orders", instance.id, instance.port)?;
     let value = "x".repeat(VALUE_BYTES);
     let mut redis = cluster.redis(1)?;
+    resp::set(&mut redis, "0", &"x".repeat(1 << 20)).context("the longest value")?;
     let refusal = (0..1_000)
         .find_map(|key| Some(key).zip(resp::set(&mut redis, &key.to_string(), &value).err()));
     let (stored, error) = refusal.context("the store is never full")?;
-    ensure!(stored >= 50 && error.to_string().contains("OOM"), "after {stored} values: {error}");
+    ensure!(
+        stored >= VALUES && error.to_string().contains("OOM"),
+        "after {stored} values: {error}"
+    );
     crowd(cluster.mesh_port(2))?;
     cluster.control_each("kill", &NODES)?;
     cluster.control("start", 3)?;
