@@ -22,6 +22,13 @@ SECTIONS {
     *(.text.*5http2*10Connection6decode)
     . = ALIGN(4096);
     *(.text.*5http24send13encode_fields)
+    /* Loops over every byte or cell of a value. One that crosses a page costs a fifth of the throughput. */
+    . = ALIGN(4096);
+    *(.text.*7smoltcp4wire3tcp*_checksum* .text.*7smoltcp*8checksum4data)
+    *(.text.*12instructions6crc32c .text.*6Crc32c6update)
+    . = ALIGN(4096);
+    *(.text.*5Cells10value_part .text.*5Cells11append_copy .text.*5Cells6append .text.*5Cells4take)
+    *(.text.*5Cells7release .text.*5cells*6Pieces*8Iterator4next)
     /* Otherwise every change elsewhere moves other handlers of the interpreter across a page boundary. */
     . = ALIGN(4096);
     *(.text.*4wasm11interpreter*7Handler3run*)
