@@ -13,6 +13,8 @@
 //! [`disk`], [`machine`] and [`clients`], the checks in [`checkers`] and [`linearizability`],
 //! then [`runner`] (many seeds), [`report`] (their results) and [`trace`] (the events of one run).
 //!
+//! In a [`scenario`], a text file takes the place of the random faults.
+//!
 //! Some runs also have [`containers`], or traffic through the [`mesh`]. The ledger's consensus also has a
 //! simulator of its own, with Byzantine replicas: [`byzantine`].
 //!
@@ -35,7 +37,9 @@ pub mod machine;
 pub mod mesh;
 pub mod plan;
 pub mod report;
+pub mod reproduce;
 pub mod runner;
+pub mod scenario;
 pub mod soak;
 pub mod trace;
 pub mod world;

@@ -1,32 +1,42 @@
 //! `sim`: runs one or more seeds, and reports the results.
 #![forbid(unsafe_code)]
 
+use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
+use base::Instant;
+use base::notation::Unit;
+use clap::{ArgGroup, Parser};
 use sim::bug::Bug;
 use sim::plan::Profile;
 use sim::report::Totals;
 use sim::runner::{self, Options, Run};
-use sim::{byzantine, clock};
+use sim::scenario::Scenario;
+use sim::trace::Trace;
+use sim::{byzantine, clock, reproduce};
 use simkit::{Counts, seeds};
 
-/// Runs complete nodes on simulated networks and disks, with faults that are derived from a seed.
+/// Runs complete nodes on simulated networks and disks, with faults that are derived from a seed, or
+/// listed in a scenario. See docs/simulator.md.
 ///
 /// The output does not depend on the number of jobs, except for its last line. Exit status: 0 if all seeds
 /// passed, 1 if one failed, 2 for a usage error.
 #[derive(Debug, Parser)]
+#[command(group(ArgGroup::new("one").args(["seed", "scenario"]).multiple(true)))]
 struct Arguments {
+    /// A file with steps and expectations, such as docs/examples/scenarios/split-vote.txt
+    #[arg(conflicts_with_all = ["byzantine", "profile"])]
+    scenario: Option<String>,
     /// Run this seed, and print its plan and what happened
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Run the seeds from N up to, but not including, M
-    #[arg(long, value_name = "N..M", default_value = "0..100", value_parser = seeds::parse_range)]
-    seeds: Range<u64>,
+    /// Run the seeds from N up to, but not including, M [default: 0..100; for a scenario, seed 0]
+    #[arg(long, value_name = "N..M", value_parser = seeds::parse_range)]
+    seeds: Option<Range<u64>>,
     /// Test only the ledger's consensus, with malicious replicas
     #[arg(long, alias = "liars")]
     byzantine: bool,
@@ -37,13 +47,19 @@ struct Arguments {
     #[arg(long, default_value_t = thread::available_parallelism().map_or(1, usize::from))]
     jobs: usize,
     /// Print every event
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "one")]
     trace: bool,
+    /// Draw messages, roles and faults over time
+    #[arg(long, value_name = "FILE.svg", requires = "one")]
+    diagram: Option<PathBuf>,
+    /// Draw only this period, such as 1.2s..1.5s or 800ms..
+    #[arg(long, value_name = "FROM..TO", requires = "diagram", value_parser = parse_period)]
+    between: Option<Range<Instant>>,
     /// Write every step of Raft as a line of JSON, to be checked against a specification
-    #[arg(long, value_name = "FILE", requires = "seed")]
+    #[arg(long, value_name = "FILE", requires = "one")]
     ndjson: Option<PathBuf>,
     /// Write all spans: for the Perfetto viewer if the name contains 'perfetto', otherwise as OTLP/JSON
-    #[arg(long, value_name = "FILE", requires = "seed")]
+    #[arg(long, value_name = "FILE", requires = "one")]
     spans: Option<PathBuf>,
     /// Print a line for every seed
     #[arg(long)]
@@ -57,6 +73,33 @@ struct Arguments {
     /// Plant a bug in every node (only if built with --features mutants)
     #[arg(long)]
     bug: Option<String>,
+}
+
+impl Arguments {
+    /// The seed, if there is only one.
+    fn only_seed(&self) -> Option<u64> {
+        self.seed.or((self.scenario.is_some() && self.seeds.is_none()).then_some(0))
+    }
+
+    fn seeds(&self) -> Range<u64> {
+        self.only_seed().map(|seed| seed..seed + 1).or(self.seeds.clone()).unwrap_or(0..100)
+    }
+
+    fn keeps_lines(&self) -> bool {
+        self.trace || self.diagram.is_some()
+    }
+}
+
+const ALWAYS: Range<Instant> = Instant::ORIGIN..Instant::from_nanos(u64::MAX);
+
+/// Like `println!`, but ends quietly when the reader has gone, with the status of a program that got SIGPIPE.
+macro_rules! say {
+    ($($text:tt)*) => {
+        match writeln!(io::stdout(), $($text)*) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(141),
+            other => other.expect("the standard output takes text"),
+        }
+    };
 }
 
 fn main() -> ExitCode {
@@ -75,22 +118,45 @@ fn run(arguments: &Arguments) -> Result<bool> {
     let bug = arguments.bug.as_deref();
     ensure!(
         bug.is_none() || cfg!(feature = "mutants"),
-        "--bug needs a build with --features mutants"
+        "--bug needs a build with the bugs: cargo run -p sim --features mutants -- ..."
     );
     if arguments.byzantine {
-        return Ok(run_byzantine(arguments, bug.map(parse_mutant).transpose()?));
+        return run_byzantine(arguments, bug.map(parse_mutant).transpose()?);
     }
+    let file = arguments.scenario.as_deref();
+    let scenario = file.map(read_scenario).transpose()?;
     let options = Options {
+        scenario: scenario.as_ref().zip(file),
         profile: arguments.profile,
         bug: bug.map(parse_bug).transpose()?,
-        keeps_lines: arguments.trace,
+        keeps_lines: arguments.keeps_lines(),
         keeps_transitions: arguments.ndjson.is_some(),
         keeps_spans: arguments.spans.is_some(),
     };
-    match arguments.seed {
-        Some(seed) => report_one(&runner::run(seed, &options), arguments),
-        None => Ok(run_many(arguments, &options)),
+    if let Some(seed) = arguments.only_seed() {
+        let run = runner::run(seed, &options);
+        write_records(&run, arguments)?;
+        show_trace(&run.trace, &options.arguments(seed), arguments)?;
+        return Ok(report_one(&run, arguments));
     }
+    let records = options.keeps_lines || options.keeps_transitions || options.keeps_spans;
+    ensure!(!records, "only one run can be recorded: use --seed in place of --seeds");
+    Ok(run_many(arguments, &options))
+}
+
+fn read_scenario(file: &str) -> Result<Scenario> {
+    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
+    text.parse::<Scenario>().with_context(|| file.to_owned())
+}
+
+fn parse_period(text: &str) -> Result<Range<Instant>, &'static str> {
+    let (start, end) = text.split_once("..").ok_or("expected a period such as 1.2s..1.5s")?;
+    let time = |text: &str, default| match text {
+        "" => Ok(default),
+        _ => Unit::SECONDS.parse_exact(text).map(Instant::from_nanos),
+    };
+    let period = time(start, ALWAYS.start)?..time(end, ALWAYS.end)?;
+    if period.is_empty() { Err("the period must end after it begins") } else { Ok(period) }
 }
 
 fn parse_bug(name: &str) -> Result<Bug> {
@@ -105,51 +171,74 @@ fn parse_mutant(name: &str) -> Result<bft::Mutant> {
     found.with_context(|| format!("{name} is none of {:?}", bft::Mutant::ALL))
 }
 
-fn run_byzantine(arguments: &Arguments, bug: Option<bft::Mutant>) -> bool {
+fn run_byzantine(arguments: &Arguments, bug: Option<bft::Mutant>) -> Result<bool> {
     let &Arguments { seed: only, jobs, keep_going, verbose, .. } = arguments;
-    let range = only.map_or(arguments.seeds.clone(), |seed| seed..seed + 1);
-    only.inspect(|seed| println!("{:#?}", byzantine::Plan::of_seed(*seed)));
-    let (mut total, mut passed, mut failed) = (Counts::default(), 0, Vec::new());
-    let run = |seed| (seed, seeds::caught(|| byzantine::run::run(seed, bug)));
-    let report = |(seed, result)| match result {
-        Ok(counts) => {
-            if verbose {
-                println!("seed {seed}: passed");
+    only.inspect(|seed| say!("{:#?}", byzantine::Plan::of_seed(*seed)));
+    let (mut total, mut passed, mut failed, mut shown) = (Counts::default(), 0, Vec::new(), Ok(()));
+    let run = |seed| (seed, byzantine::run::record(seed, bug, Trace::new(arguments.keeps_lines())));
+    let report = |(seed, (result, trace))| {
+        let mut words = vec!["--byzantine".into(), "--seed".into(), format!("{seed}")];
+        words.extend(bug.iter().flat_map(|bug| ["--bug".into(), format!("{bug:?}")]));
+        shown = show_trace(&trace, &words, arguments);
+        match result {
+            Ok(counts) => {
+                if verbose {
+                    say!("seed {seed}: passed");
+                }
+                total += &counts;
+                passed += 1;
             }
-            total += &counts;
-            passed += 1;
+            Err(violated) if keep_going || failed.is_empty() => {
+                say!("seed {seed} failed\nviolated: {violated}\n{}\n", reproduce::advice(&words));
+                failed.push(seed);
+            }
+            Err(_) => failed.push(seed),
         }
-        Err(violated) if keep_going || failed.is_empty() => {
-            println!("seed {seed} failed\nviolated: {violated}");
-            println!("see it again: sim --byzantine --seed {seed}\n");
-            failed.push(seed);
-        }
-        Err(_) => failed.push(seed),
     };
-    seeds::run_all(range, jobs, keep_going, run, |(_, result)| result.is_err(), report);
-    println!("{total}{passed} seeds passed, {} failed", failed.len());
+    seeds::run_all(arguments.seeds(), jobs, keep_going, run, |(_, it)| it.0.is_err(), report);
+    say!("{total}{passed} seeds passed, {} failed", failed.len());
     if !failed.is_empty() {
-        println!("failed: {failed:?}");
+        say!("failed: {failed:?}");
     }
-    failed.is_empty()
+    shown.map(|()| failed.is_empty())
 }
 
-fn report_one(run: &Run, arguments: &Arguments) -> Result<bool> {
+/// Draws and prints the events of the run that `words` select, if that is wanted.
+fn show_trace(trace: &Trace, words: &[String], arguments: &Arguments) -> Result<()> {
+    if let Some(path) = &arguments.diagram {
+        let period = arguments.between.as_ref().unwrap_or(&ALWAYS);
+        write(path, trace.diagram(&format!("sim {}", words.join(" ")), period))?;
+    }
+    if arguments.trace {
+        say!("{}", trace.lines().join("\n"));
+    }
+    Ok(())
+}
+
+fn write_records(run: &Run, arguments: &Arguments) -> Result<()> {
     if let Some(path) = &arguments.ndjson {
-        let text: String = run.trace.transitions().iter().flat_map(|line| [line, "\n"]).collect();
-        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        write(
+            path,
+            String::from_iter(run.trace.transitions().iter().flat_map(|line| [line, "\n"])),
+        )?;
     }
-    if let Some(path) = &arguments.spans {
-        write_spans(path, &run.spans)?;
-    }
-    run.trace.lines().iter().for_each(|line| println!("{line}"));
-    match &run.result {
-        Ok(summary) => {
-            print!("{:#?}\nseed {} passed: {summary}\n{}", run.plan, run.seed, summary.counts)
+    arguments.spans.as_ref().map_or(Ok(()), |path| write_spans(path, &run.spans))
+}
+
+fn report_one(run: &Run, arguments: &Arguments) -> bool {
+    match (&run.result, &arguments.scenario) {
+        (Ok(_), Some(file)) => say!("{file} passed with seed {}", run.seed),
+        (Ok(summary), None) => {
+            let counts = summary.counts.to_string();
+            say!("{:#?}\nseed {} passed: {summary}\n{}", run.plan, run.seed, counts.trim_end());
         }
-        Err(failure) => println!("{failure}"),
+        (Err(failure), _) => say!("{failure}"),
     }
-    Ok(run.result.is_ok())
+    run.result.is_ok()
+}
+
+fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
+    std::fs::write(path, content).with_context(|| format!("cannot write {}", path.display()))
 }
 
 fn write_spans(path: &Path, batch: &[u8]) -> Result<()> {
@@ -158,7 +247,7 @@ fn write_spans(path: &Path, batch: &[u8]) -> Result<()> {
             true => trace::to_perfetto(trace::Span::decode_all(batch)),
             false => trace::otlp::to_json(trace::otlp::Signal::Traces, batch),
         };
-    std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
+    write(path, json)
 }
 
 /// Runs many seeds. With `--json`, only the figures are printed to standard output.
@@ -168,21 +257,22 @@ fn run_many(arguments: &Arguments, options: &Options) -> bool {
     let report = |run: Run| {
         match &run.result {
             Ok(summary) if verbose && !json => {
-                println!("seed {}: {:?}, {summary}", run.seed, run.plan.profile)
+                say!("seed {}: {:?}, {summary}", run.seed, run.plan.profile)
             }
             Err(failure) if totals.failed.is_empty() || keep_going => match json {
                 true => eprintln!("{failure}\n"),
-                false => println!("{failure}\n"),
+                false => say!("{failure}\n"),
             },
             _ => {}
         }
         totals.take(&run);
     };
     let run = |seed| runner::run(seed, options);
-    seeds::run_all(arguments.seeds.clone(), jobs, keep_going, run, |it| it.result.is_err(), report);
+    seeds::run_all(arguments.seeds(), jobs, keep_going, run, |it| it.result.is_err(), report);
     match json {
-        true => println!("{}", totals.to_json(began.elapsed(), jobs)),
-        false => println!("{totals}{}", totals.speed(began.elapsed())),
+        true => say!("{}", totals.to_json(began.elapsed(), jobs)),
+        false if options.scenario.is_some() => say!("{}", totals.speed(began.elapsed())),
+        false => say!("{totals}{}", totals.speed(began.elapsed())),
     }
     totals.failed.is_empty()
 }

@@ -5,14 +5,17 @@ use std::time::Duration;
 use simkit::seeds;
 
 use crate::bug::Bug;
-use crate::clock;
 use crate::plan::{Plan, Profile};
+use crate::scenario::Scenario;
 use crate::trace::Trace;
 use crate::world::{Summary, World};
+use crate::{clock, reproduce};
 
 /// The options of a run.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
+pub struct Options<'a> {
+    /// A scenario in place of random faults, and the name of its file.
+    pub scenario: Option<(&'a Scenario, &'a str)>,
     /// Replaces the profile that the seed draws.
     pub profile: Option<Profile>,
     /// A bug in every node.
@@ -23,6 +26,22 @@ pub struct Options {
     pub keeps_transitions: bool,
     /// Whether to keep the spans of all nodes.
     pub keeps_spans: bool,
+}
+
+impl Options<'_> {
+    /// The arguments of `sim` that influence the run of a seed.
+    pub fn arguments(&self, seed: u64) -> Vec<String> {
+        let mut words = Vec::from_iter(self.scenario.map(|(_, file)| file.into()));
+        let mut add = |name: &str, value: Option<String>| {
+            words.extend(value.into_iter().flat_map(|value| [name.into(), value]));
+        };
+        add("--seed", Some(seed.to_string()));
+        add("--profile", self.profile.map(|it| format!("{it:?}").to_lowercase()));
+        add("--bug", self.bug.map(Bug::name));
+        // Nodes that print their steps have more to do.
+        add("--ndjson", self.keeps_transitions.then(|| "/dev/null".into()));
+        words
+    }
 }
 
 /// A finished run.
@@ -58,18 +77,22 @@ impl Run {
 /// Runs a seed.
 pub fn run(seed: u64, options: &Options) -> Run {
     let (began, cpu_before) = (clock::now(), clock::processor_time());
-    let plan = Plan::with_profile(seed, options.profile);
+    let scenario = options.scenario.map(|(scenario, _)| scenario);
+    let plan =
+        scenario.map_or_else(|| Plan::with_profile(seed, options.profile), |it| it.plan(seed));
     let trace = Trace::new(options.keeps_lines).with_transitions(options.keeps_transitions);
     let mut world = World::of_seed(seed, plan.clone(), options.bug, trace);
     world.spans.batch = options.keeps_spans.then(Vec::new);
-    let result = seeds::caught(|| world.run()).map_err(|violated| {
+    let result = seeds::caught(|| match scenario {
+        Some(scenario) => scenario.play(&mut world),
+        None => Ok(world.run()),
+    });
+    let result = result.flatten().map_err(|violated| {
+        world.note(&format!("failure: {}", violated.lines().next().unwrap_or_default()));
         let (millis, steps) = (world.now().as_millis(), world.steps());
-        let profile = options.profile.map(|it| format!(" --profile {it:?}").to_lowercase());
-        format!(
-            "seed {seed} failed after {millis} ms, in step {steps}\nviolated: {violated}\n\
-             plan: {plan:#?}\nsee it again, event by event: sim --seed {seed}{} --trace",
-            profile.unwrap_or_default()
-        )
+        let plan = if scenario.is_some() { String::new() } else { format!("plan: {plan:#?}\n") };
+        let advice = reproduce::advice(&options.arguments(seed));
+        format!("{plan}seed {seed} failed after {millis} ms, in step {steps}\nviolated: {violated}\n{advice}")
     });
     let spans = world.spans.batch.take().unwrap_or_default();
     let trace = world.into_trace();

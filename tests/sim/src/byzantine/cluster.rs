@@ -13,6 +13,7 @@ use super::counts::{Counts, Kind};
 use super::machine;
 use super::network::Network;
 use super::replica::Replica;
+use crate::trace::{Label, Lane, Role, Trace};
 
 #[derive(Debug)]
 pub(super) enum SimEvent {
@@ -39,6 +40,8 @@ pub struct Cluster {
     pub messages: u64,
     /// … and their size in bytes.
     pub bytes: u64,
+    /// The events so far. Second copies of twins are numbered after all replicas.
+    pub trace: Trace,
     pub(super) prng: Prng,
     pub(super) queue: Queue<SimEvent>,
 }
@@ -61,6 +64,11 @@ pub fn keyring(replicas: usize) -> Keyring {
         (id, signing_key(slot).verifying_key())
     };
     Keyring::new(ClusterId(7), 1, (0..replicas).map(member).collect()).unwrap()
+}
+
+/// The number of a copy in traces.
+pub(super) fn lane(index: usize) -> Lane {
+    index as Lane + 1
 }
 
 impl Cluster {
@@ -95,6 +103,7 @@ impl Cluster {
             counts: Counts::default(),
             messages: 0,
             bytes: 0,
+            trace: Trace::default(),
             prng: Prng::new(seed),
             queue: Queue::default(),
         };
@@ -172,6 +181,25 @@ impl Cluster {
     /// Cuts the power of a replica, which loses unfinished writes.
     pub fn crash(&mut self, index: usize) {
         self.copies[index].crash(&mut self.counts);
+        self.note_role(index);
+    }
+
+    /// Records the role of a replica, which may have changed.
+    pub(super) fn note_role(&mut self, index: usize) {
+        if !self.trace.keeps_lines() {
+            return;
+        }
+        let copy = &self.copies[index];
+        let id = self.config.keyring.member(copy.slot);
+        let (role, text) = match copy.node.as_ref().map(BftNode::status) {
+            None => (Role::Off, "off".into()),
+            Some(it) if !it.is_active => (Role::Candidate, format!("waiting for view {}", it.view)),
+            Some(it) if Some(it.primary) == id => {
+                (Role::Leader, format!("primary, view {}", it.view))
+            }
+            Some(it) => (Role::Follower, format!("backup, view {}", it.view)),
+        };
+        self.trace.role(self.now, lane(index), role, text);
     }
 
     /// Makes the network report this replica as lost to all others, whether that is true or not.
@@ -213,6 +241,10 @@ impl Cluster {
     /// connected.
     pub fn partition(&mut self, groups: Vec<u32>) {
         self.counts.add(Kind::Partitions, u64::from(!groups.is_empty()));
+        self.trace.note(self.now, || match groups.is_empty() {
+            true => "heal".into(),
+            false => format!("partition, with the side of each node: {groups:?}"),
+        });
         self.network.groups = groups;
     }
 
@@ -271,6 +303,9 @@ impl Cluster {
                 let from = self.config.keyring.member(from).unwrap();
                 let copy = &mut self.copies[to];
                 if let (Some(node), Ok(message)) = (&mut copy.node, Message::decode(&bytes)) {
+                    self.trace.log(now, || {
+                        format!("node {from} -> node {}: {}", lane(to), Label::of_bft(&bytes).text)
+                    });
                     node.handle_message(from, message, now);
                     self.settle(to);
                 }

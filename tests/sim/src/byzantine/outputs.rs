@@ -5,10 +5,11 @@ use bft::{Event, Message, Outgoing, Output};
 use bytes::Bytes;
 use crypto::Digest;
 
-use super::cluster::{Cluster, SimEvent};
+use super::cluster::{Cluster, SimEvent, lane};
 use super::counts::Kind;
 use super::machine::Machine;
 use super::replica::Replica;
+use crate::trace::Label;
 
 impl Cluster {
     /// Carries out all pending outputs of a replica, and checks them.
@@ -18,6 +19,7 @@ impl Cluster {
             let Some(output) = node.poll_output() else { break };
             self.carry_out(index, output);
         }
+        self.note_role(index);
     }
 
     fn carry_out(&mut self, index: usize, output: Output) {
@@ -75,6 +77,7 @@ impl Cluster {
                 self.store_state(index, &certificate, offset, &bytes, is_last);
             }
             Output::Event(event) => {
+                self.trace.log(self.now, || format!("node {} says {event}", lane(index)));
                 self.check_accusation(index, &event);
                 self.copies[index].events.push(event);
             }
@@ -151,6 +154,8 @@ impl Cluster {
         for to in indexes {
             let (now, prng, counts) = (self.now, &mut self.prng, &mut self.counts);
             let arrivals = self.network.arrivals((index, to), now, prng, counts);
+            let first = arrivals.iter().min().map(|at| *at + late);
+            self.trace.sent(now, (lane(index), lane(to)), first, || Label::of_bft(&said.bytes));
             for at in arrivals {
                 let bytes = said.bytes.clone();
                 self.queue.push(at + late, SimEvent::Arrives { from, to, bytes });

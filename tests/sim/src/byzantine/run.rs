@@ -3,10 +3,11 @@
 use base::{Duration, Prng};
 use bft::{Mutant, SigningRecord};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, lane};
 use super::counts::{Counts, Kind};
 use super::network::Network;
 use super::plan::{Attack, Plan};
+use crate::trace::Trace;
 
 /// The time limit for executing all requests on all replicas, once the network is stable.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
@@ -16,15 +17,32 @@ const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
 /// # Panics
 /// If a property is violated.
 pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
+    let (mut cluster, plan, mut prng) = prepare(seed, bug);
+    attack(&mut cluster, &plan, &mut prng)
+}
+
+/// Like [`run`], but returns the violated property, and what `trace` has recorded.
+pub fn record(seed: u64, bug: Option<Mutant>, trace: Trace) -> (Result<Counts, String>, Trace) {
+    let (mut cluster, plan, mut prng) = prepare(seed, bug);
+    cluster.trace = trace;
+    (0..plan.replicas).for_each(|index| cluster.note_role(index));
+    let result = simkit::seeds::caught(|| attack(&mut cluster, &plan, &mut prng));
+    if let Some(violated) = result.as_ref().err().and_then(|text| text.lines().next()) {
+        cluster.trace.note(cluster.now, || format!("failure: {violated}"));
+    }
+    (result, cluster.trace)
+}
+
+fn prepare(seed: u64, bug: Option<Mutant>) -> (Cluster, Plan, Prng) {
     assert!(bug.is_none() || cfg!(feature = "mutants"), "planted bugs need the feature `mutants`");
-    let plan = &Plan::of_seed(seed);
+    let plan = Plan::of_seed(seed);
     let mut prng = Prng::new(seed);
     let network = Network {
         conditions: plan.conditions.clone(),
         groups: Vec::new(),
         stable_from: plan.stable_from,
     };
-    let mut cluster = Cluster::with(plan.replicas, prng.next_u64(), network, |config| {
+    let cluster = Cluster::with(plan.replicas, prng.next_u64(), network, |config| {
         // The groups are too small to do that by default.
         config.vouches = seed % 2 == 1;
         #[cfg(feature = "mutants")]
@@ -32,13 +50,20 @@ pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
             config.mutant = bug;
         }
     });
+    (cluster, plan, prng)
+}
+
+fn attack(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) -> Counts {
     for (index, attacker) in &plan.byzantine {
+        cluster
+            .trace
+            .note(cluster.now, || format!("node {} is Byzantine: {attacker:?}", lane(*index)));
         match attacker {
             Attack::Adversary(behaviour) => cluster.make_byzantine(*index, *behaviour),
             Attack::Twin => cluster.add_twin(*index),
         }
     }
-    inject_faults(&mut cluster, plan, &mut prng);
+    inject_faults(cluster, plan, prng);
     cluster.start_all();
     // Some requests were only sent to Byzantine replicas, or were lost in a crash. Clients send them again to
     // another replica.

@@ -190,7 +190,8 @@ impl World {
         let link = backup.manifest().ledgers.last().map(|ledger| ledger.end.to_entry());
         self.clients.note_restored(job.began, job.copied, link);
         self.counts.increment(Kind::BackupsRestored);
-        self.trace.log(self.now, || format!("{} new nodes continue at entry {index}", shape.nodes));
+        self.trace
+            .note(self.now, || format!("{} new nodes continue at entry {index}", shape.nodes));
         self.ids().for_each(|id| self.start(id));
     }
 

@@ -39,7 +39,7 @@ impl World {
                 self.counts.increment(fault.kind);
                 let sectors: Vec<u64> = fault.after.iter().map(|(sector, _)| *sector).collect();
                 let kind = fault.kind;
-                self.trace.log(self.now, || format!("node {id}'s disk: {kind:?} {sectors:?}"));
+                self.trace.note(self.now, || format!("node {id}'s disk: {kind:?} {sectors:?}"));
                 return;
             }
             self.counts.increment(Kind::FaultsUndone);

@@ -1,15 +1,14 @@
 //! The events of the simulated cluster.
 
 use base::{Instant, NodeId};
-use node::Nic;
 
 use crate::plan::Action;
 
 /// A future event.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A frame arrives.
-    Arrival { to: NodeId, nic: Nic, bytes: Vec<u8> },
+    /// A frame arrives from another node, or else from the users.
+    Arrival { from: Option<NodeId>, to: NodeId, bytes: Vec<u8> },
     /// A disk operation completes.
     DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.

@@ -28,7 +28,7 @@ impl World {
     pub(super) fn inject_next_fault(&mut self) {
         let fault = self.plan.next_fault(&mut self.prng);
         if !self.awaits_rejection() {
-            self.trace.log(self.now, || format!("fault: {fault:?}"));
+            self.trace.note(self.now, || format!("fault: {fault:?}"));
             self.inject(fault);
         }
         let pause = self.plan.fault_interval.as_nanos();
@@ -43,6 +43,8 @@ impl World {
             Fault::Split => {
                 let (left, right) = self.halves();
                 self.counts.increment(Kind::Partitions);
+                self.trace
+                    .note(self.now, || format!("partition {} | {}", list(&left), list(&right)));
                 self.network.partition(&[left, right]);
             }
             Fault::CutOff(target) => {
@@ -52,6 +54,7 @@ impl World {
             Fault::BlockLink => {
                 let (a, b) = (self.choose(Target::Anyone), self.choose(Target::Anyone));
                 self.counts.increment(Kind::OneWayBlocks);
+                self.trace.note(self.now, || format!("block {a} to {b}"));
                 self.network.block(a, b);
             }
             Fault::SlowLink => {
@@ -60,6 +63,7 @@ impl World {
                 let most_ms = if is_very { VERY_LATE_MAX_MS } else { LATE_MAX_MS };
                 let extra = Duration::from_millis(self.prng.between(1, most_ms));
                 self.counts.increment(Kind::SlowLinks);
+                self.trace.note(self.now, || format!("delay {a} to {b} by {extra}"));
                 self.network.slow_down(a, b, extra);
             }
             Fault::OneWaySplit => self.split_one_way(),
@@ -106,6 +110,7 @@ impl World {
     fn split_one_way(&mut self) {
         let (heard, unheard) = self.halves();
         self.counts.increment(Kind::OneWaySplits);
+        self.trace.note(self.now, || format!("block {} to {}", list(&unheard), list(&heard)));
         for &from in &unheard {
             heard.iter().for_each(|to| self.network.block(from, *to));
         }
@@ -122,7 +127,7 @@ impl World {
         for last in (1..line.len()).rev() {
             line.swap(last, self.prng.below(last as u64 + 1) as usize);
         }
-        self.trace.log(self.now, || format!("{topology:?} of {line:?}"));
+        self.trace.note(self.now, || format!("{topology:?} of {}", list(&line)));
         self.arrange_line(topology, &line);
     }
 
@@ -205,17 +210,19 @@ impl World {
         if self.machine(id).is_leader() && span > ELECTION {
             self.counts.increment(Kind::LeadersPaused);
         }
-        self.trace.log(self.now, || format!("node {id} is paused for {} ms", span.as_millis()));
+        self.trace.note(self.now, || format!("node {id} is paused for {} ms", span.as_millis()));
         self.machine_mut(id).paused_until = Some(until);
+        self.note_role(id);
         self.queue.push(until, Event::Resume { id, until });
     }
 
     /// Resumes a node, which now receives all events that were held back.
-    pub(super) fn resume(&mut self, id: NodeId) {
+    pub(crate) fn resume(&mut self, id: NodeId) {
         let now = self.now;
         let machine = self.machine_mut(id);
         machine.paused_until = None;
         machine.clock.resume(now);
+        self.note_role(id);
         for (_, event) in self.held.extract_if(.., |(held, _)| *held == id) {
             self.queue.push(self.now, event);
         }
@@ -225,7 +232,7 @@ impl World {
     pub fn cut_off(&mut self, group: &[NodeId]) {
         let others: Vec<NodeId> = self.ids().filter(|id| !group.contains(id)).collect();
         self.counts.increment(Kind::CutOffs);
-        self.trace.log(self.now, || format!("nodes {group:?} are cut off"));
+        self.trace.note(self.now, || format!("partition {} | {}", list(group), list(&others)));
         self.network.heal();
         self.network.partition(&[group.to_vec(), others]);
     }
@@ -262,7 +269,7 @@ impl World {
         if self.awaits_rejection() {
             return;
         }
-        self.trace.log(self.now, || format!("reaction at node {id}: {act:?}"));
+        self.trace.note(self.now, || format!("reaction at node {id}: {act:?}"));
         match act {
             Action::Crash => self.interrupt(id, OFF_MAX),
             Action::CrashLeader => {
@@ -306,7 +313,7 @@ impl World {
     /// Blocks all messages from this node, and restores all other links.
     fn mute(&mut self, id: NodeId) {
         self.counts.increment(Kind::OneWayBlocks);
-        self.trace.log(self.now, || format!("node {id} is not heard any more"));
+        self.trace.note(self.now, || format!("node {id} is not heard any more"));
         self.network.heal();
         self.others(id).for_each(|other| self.network.block(id, other));
     }
@@ -320,4 +327,8 @@ impl World {
             self.queue.push(self.now + span, Event::Power { id, boot });
         }
     }
+}
+
+fn list(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")
 }

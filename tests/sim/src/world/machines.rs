@@ -28,7 +28,7 @@ impl World {
         }
         let until = self.now + self.prng.duration_between(HANG_MIN, HANG_MAX);
         self.counts.increment(Kind::DiskHangs);
-        self.trace.log(self.now, || format!("node {id}'s disk hangs until {until}"));
+        self.trace.note(self.now, || format!("node {id}'s disk hangs until {until}"));
         self.machine_mut(id).hang = Some(Hang::Until(until));
         self.queue.push(until, Event::DiskResumes { id, until });
     }
@@ -53,7 +53,7 @@ impl World {
     /// Hangs this node's disk until its machine loses power.
     pub fn lose_disk_of(&mut self, id: NodeId) {
         self.counts.increment(Kind::DisksLost);
-        self.trace.log(self.now, || format!("node {id}'s disk hangs for ever"));
+        self.trace.note(self.now, || format!("node {id}'s disk hangs for ever"));
         self.machine_mut(id).hang = Some(Hang::UntilPowerCut);
     }
 
@@ -110,7 +110,7 @@ impl World {
         }
         let Some(node) = self.node_mut(id) else { return };
         node.handle_console(format!("{line}\r").as_bytes(), local);
-        self.trace.log(self.now, || format!("node {id} is told: {line}"));
+        self.trace.note(self.now, || format!("node {id} is told: {line}"));
         self.drain(id);
     }
 

@@ -13,6 +13,7 @@ mod operators;
 mod outside;
 mod processor;
 mod recovery;
+mod script;
 mod steps;
 mod streams;
 mod time;
@@ -105,6 +106,7 @@ pub struct World {
     earlier_ledgers: Vec<(backup::Keys, Vec<u8>)>,
     time: time::Time,
     operators: operators::Operators,
+    pub(crate) script: script::Script,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -163,6 +165,7 @@ impl World {
             earlier_ledgers: Vec::new(),
             time: time::Time::new(&plan),
             operators: operators::Operators::default(),
+            script: script::Script::default(),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,
@@ -290,7 +293,7 @@ impl World {
         self.others(self.leader()).next().expect("there are several nodes")
     }
 
-    fn machine(&self, id: NodeId) -> &Machine {
+    pub(crate) fn machine(&self, id: NodeId) -> &Machine {
         &self.machines[usize::from(id.get()) - 1]
     }
 

@@ -119,7 +119,7 @@ impl World {
         }
         let draw = self.prng.below(choices.len().max(1) as u64) as usize;
         let Some(&(id, witness)) = choices.get(draw) else { return };
-        self.trace.log(self.now, || format!("node {id} gets an old disk; node {witness} knows"));
+        self.trace.note(self.now, || format!("node {id} gets an old disk; node {witness} knows"));
         self.counts.increment(Kind::DisksRolledBack);
         self.restore();
         self.crash(id);

@@ -3,7 +3,6 @@
 use base::limits::SCHED_LEASE_MS;
 use base::{Duration, NodeId};
 use net::addresses::outside_mac;
-use node::Nic;
 use serde_json::Value;
 
 use super::World;
@@ -36,7 +35,7 @@ impl World {
             let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
             for to in self.ids().filter(is_for) {
                 let bytes = frame.to_vec();
-                self.queue.push(now, Event::Arrival { to, nic: Nic::Outside, bytes });
+                self.queue.push(now, Event::Arrival { from: None, to, bytes });
             }
         }
         self.queue.push(now + TICK, Event::Users);

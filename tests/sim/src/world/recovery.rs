@@ -27,7 +27,7 @@ const POLL_EVERY: Duration = Duration::from_millis(5);
 
 impl World {
     pub(super) fn recover(&mut self) {
-        self.trace.log(self.now, || "all faults end".into());
+        self.trace.note(self.now, || "all faults end".into());
         self.end_faults();
         self.finish_operations();
         self.check_liveness();
@@ -152,6 +152,7 @@ impl World {
         (self.injects_faults, self.are_clients_busy) = (false, false);
         self.network.set_conditions(Conditions::calm());
         self.machines.iter_mut().for_each(|machine| machine.disk.model = DiskModel::calm());
+        self.script.dropped.clear();
         self.end_stops();
         self.restore();
     }

@@ -15,7 +15,7 @@ use crate::checkers::{Checkers, Observation, Terms, Transitions};
 use crate::counts::Kind;
 use crate::machine::Hang;
 use crate::plan::Moment;
-use crate::trace;
+use crate::trace::{self, Label, messages};
 
 /// How often the services' own invariants are checked, in steps. That check reads all data of the services,
 /// which takes longer than a step.
@@ -36,7 +36,7 @@ const CRASH: u64 = 6;
 
 impl World {
     /// Processes the next event, if it is due by `end`.
-    pub(super) fn step_until(&mut self, end: Instant) -> bool {
+    pub(crate) fn step_until(&mut self, end: Instant) -> bool {
         let Some((at, event)) = self.queue.pop(end) else { return false };
         self.steps_now = if at > self.now { 0 } else { self.steps_now + 1 };
         assert!(self.steps_now < STEPS_AT_ONCE_MAX, "liveness: time stands still: {event:?}");
@@ -67,8 +67,8 @@ impl World {
     pub(super) fn carry_out(&mut self, event: Event) {
         match event {
             Event::Turn { id } => self.take_turn(id),
-            Event::Arrival { to, nic, bytes } => {
-                self.arrive(to, nic, &bytes);
+            Event::Arrival { from, to, bytes } => {
+                self.arrive(from, to, &bytes);
                 self.network.take_back(bytes);
             }
             Event::DiskDone { id, boot, operation } => self.finish(id, boot, operation),
@@ -100,16 +100,20 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, to: NodeId, nic: Nic, bytes: &[u8]) {
+    fn arrive(&mut self, from: Option<NodeId>, to: NodeId, bytes: &[u8]) {
         let now = self.now;
         let machine = self.machine_mut(to);
         let local = machine.local(now);
         let frame = machine.packets.allocate_frame();
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
-        node.handle_frame(nic, frame, local);
+        node.handle_frame(from.map_or(Nic::Outside, |_| Nic::Cluster), frame, local);
         self.trace.mix(now, ARRIVAL, to, bytes);
-        self.trace.log(now, || format!("node {to} hears {}", trace::describe(bytes)));
+        self.trace.log(now, || {
+            let from = from.map_or("users".into(), |from| format!("node {from}"));
+            let place = messages::place(bytes).unwrap_or_default();
+            format!("{from} -> node {to}: {}{place}", Label::of_frame(bytes).text)
+        });
         self.drain(to);
     }
 
@@ -272,6 +276,7 @@ impl World {
         if self.plan.has_locks {
             self.inspect_locks(id);
         }
+        self.note_role(id);
         self.look(id);
         self.schedule_wake(id);
     }
@@ -285,6 +290,7 @@ impl World {
     fn take_answer(&mut self, id: NodeId, request: node::RequestId, reply: kv::Reply) {
         self.trace.log(self.now, || format!("node {id} answers {reply:?}"));
         self.note_answer_for_backup(id, request, &reply);
+        self.note_answer_for_script(id, request, &reply);
         if self.awaited == Some((id, request)) {
             self.awaited = None;
             self.found = Some(reply);
@@ -298,10 +304,16 @@ impl World {
         let mac = bytes.first_chunk::<6>().copied().unwrap_or_default();
         let to = node_of_mac(mac);
         for other in self.ids().filter(|id| to.is_none_or(|to| to == *id) && *id != from) {
-            let queue = &mut self.queue;
-            let arrive =
-                |at, bytes| queue.push(at, Event::Arrival { to: other, nic: Nic::Cluster, bytes });
-            self.network.send((from, other), bytes, self.now, arrive);
+            let erased = self.script.drops(from, other, bytes).then(|| messages::erase(bytes));
+            let mut arrival = None;
+            let sent = erased.as_deref().unwrap_or(bytes);
+            self.network.send((from, other), sent, self.now, |at, bytes| {
+                arrival = Instant::earliest([arrival, erased.is_none().then_some(at)]);
+                self.queue.push(at, Event::Arrival { from: Some(from), to: other, bytes });
+            });
+            let arrival = arrival.filter(|_| self.machine(other).is_on());
+            self.trace
+                .sent(self.now, (from.get(), other.get()), arrival, || Label::of_frame(bytes));
         }
     }
 
@@ -347,7 +359,7 @@ impl World {
     fn handle_transitions(&mut self, id: NodeId, news: Transitions) {
         if news.was_cut {
             self.counts.increment(Kind::Truncations);
-            self.trace.log(self.now, || format!("node {id} cuts its log"));
+            self.trace.note(self.now, || format!("node {id} cuts its log"));
         }
         if let Some(candidate) = news.voted_for {
             self.trace.log(self.now, || format!("node {id} votes for {candidate}"));

@@ -78,7 +78,7 @@ impl World {
 
     /// Sets a machine's wall clock this far ahead of the true time.
     pub fn set_wall_clock(&mut self, id: NodeId, ahead_ms: i64) {
-        self.trace.log(self.now, || format!("node {id}'s wall clock is {ahead_ms} ms ahead"));
+        self.trace.note(self.now, || format!("node {id}'s wall clock is {ahead_ms} ms ahead"));
         self.machine_mut(id).wall_ahead_ms = ahead_ms;
         self.time.misdated.insert(id);
         if self.machine(id).is_on() {
@@ -97,7 +97,7 @@ impl World {
     /// Makes a node's clock jump forward, which may expire its timeouts.
     pub fn jump_clock_by(&mut self, id: NodeId, span: Duration) {
         let now = self.now;
-        self.trace.log(now, || format!("node {id}'s clock jumps by {} ms", span.as_millis()));
+        self.trace.note(now, || format!("node {id}'s clock jumps by {} ms", span.as_millis()));
         if span <= SMALL_JUMP_MAX {
             self.time.small_jumps = self.time.small_jumps + span;
         }
@@ -121,7 +121,7 @@ impl World {
     /// Suspends all machines together with their network and their disks, like a laptop that sleeps. So no
     /// simulated time passes. Wall clocks go on; monotonic clocks do that under KVM.
     pub fn suspend(&mut self, span: Duration, clocks_go_on: bool) {
-        self.trace.log(self.now, || format!("all machines sleep for {span}"));
+        self.trace.note(self.now, || format!("all machines sleep for {span}"));
         self.counts.increment(Kind::Suspensions);
         self.time.slept = self.time.slept + span;
         self.ids().filter(|_| clocks_go_on).for_each(|id| self.jump_clock_by(id, span));

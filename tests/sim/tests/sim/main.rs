@@ -3,6 +3,7 @@
 mod backups;
 mod byzantine;
 mod clocks;
+mod command_line;
 mod conformance;
 mod containers;
 mod corruption;
@@ -17,6 +18,7 @@ mod mesh_nodes;
 mod mutants;
 mod overload;
 mod runs;
+mod scenario_files;
 mod scenarios;
 mod sched_core;
 mod silence;

@@ -1,10 +1,16 @@
-//! The events of a run, as a digest and optionally as text.
+//! The events of a run, as a digest and optionally as text and as a diagram.
+
+mod diagram;
+pub mod messages;
+mod timeline;
+
+use std::ops::Range;
 
 use base::{Instant, NodeId};
-use wire::{Kind, Packet, Repr, ServiceId};
 
-/// The offset of the envelope in a frame, after the Ethernet, IPv4 and UDP headers.
-const ENVELOPE: usize = 14 + 20 + 8;
+pub use messages::Label;
+pub use timeline::{Lane, Role};
+use timeline::{Mark, Timeline};
 
 /// The beginning of a Raft step in a node's console output.
 const TRANSITION: &str = "{\"event\":";
@@ -14,6 +20,8 @@ const TRANSITION: &str = "{\"event\":";
 pub struct Trace {
     digest: u64,
     lines: Option<Vec<String>>,
+    /// Recorded together with the lines.
+    timeline: Timeline,
     /// The steps of Raft, as the JSON objects that the nodes print on their consoles.
     transitions: Option<Vec<String>>,
 }
@@ -71,9 +79,50 @@ impl Trace {
     /// Records a line of text, if text is recorded.
     pub fn log(&mut self, now: Instant, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
-            let micros = now.as_micros();
-            lines.push(format!("{:>4}.{:06} {}", micros / 1_000_000, micros % 1_000_000, text()));
+            lines.push(format!("{:>11} {}", seconds(now), text()));
         }
+    }
+
+    /// Whether text is recorded.
+    pub fn keeps_lines(&self) -> bool {
+        self.lines.is_some()
+    }
+
+    /// Records a line that the diagram shows too, such as a fault.
+    pub fn note(&mut self, now: Instant, text: impl FnOnce() -> String) {
+        if let Some(text) = self.keeps_lines().then(text) {
+            self.log(now, || text.clone());
+            self.timeline.add(now, Mark::Note(text));
+        }
+    }
+
+    /// Records the role of a node, if its description has changed.
+    pub fn role(&mut self, now: Instant, node: Lane, role: Role, text: String) {
+        if self.timeline.add(now, Mark::Role(node, role, text.clone())) {
+            self.log(now, || format!("node {node} is {text}"));
+        }
+    }
+
+    /// Records a message that was sent, and when it arrives. Only a lost one gets its line now.
+    pub fn sent(
+        &mut self,
+        now: Instant,
+        link: (Lane, Lane),
+        arrival: Option<Instant>,
+        label: impl FnOnce() -> Label,
+    ) {
+        let Some(Label { text, is_routine }) = self.keeps_lines().then(label) else { return };
+        if arrival.is_none() {
+            self.log(now, || format!("node {} -x node {}: {text}", link.0, link.1));
+        }
+        if !is_routine {
+            self.timeline.add(now, Mark::Message { link, text, arrival });
+        }
+    }
+
+    /// The messages, roles and faults of a period, as SVG. Empty unless text is recorded.
+    pub fn diagram(&self, title: &str, period: &Range<Instant>) -> String {
+        diagram::draw(&self.timeline, title, period)
     }
 
     /// The digest of all events so far.
@@ -95,58 +144,8 @@ pub fn fingerprint(kind: u8, bytes: &[u8]) -> u64 {
     trace.digest
 }
 
-/// A short description of a frame.
-pub fn describe(frame: &[u8]) -> String {
-    let envelope = frame.get(ENVELOPE..).unwrap_or_default();
-    let Ok(packet) = Packet::new_checked(envelope) else {
-        return format!("{} bytes that are no frame of the cluster", frame.len());
-    };
-    match Repr::parse(&packet) {
-        Ok(repr) => {
-            let Repr { source, epoch, stream, .. } = repr;
-            let content = describe_content(&repr, packet.content());
-            format!("{content} (node {source}, start {epoch}, stream {stream})")
-        }
-        Err(refusal) => format!("a frame that is refused: {refusal:?}"),
-    }
-}
-
-fn describe_content(repr: &Repr, content: &[u8]) -> String {
-    let wanted = repr.wanted;
-    match repr.kind {
-        Kind::Acknowledgement => format!("ack: wants {wanted}"),
-        Kind::Datagram { service, .. } => describe_message(service, content),
-        Kind::Data { service, sequence, is_first: true, is_last: true, .. } => {
-            format!("#{sequence} {}", describe_message(service, content))
-        }
-        Kind::Data { service, sequence, offset, message_length, .. } => {
-            format!("#{sequence} {service:?} from byte {offset} of {message_length}")
-        }
-    }
-}
-
-fn describe_message(service: ServiceId, content: &[u8]) -> String {
-    match service {
-        ServiceId::MEMBERS => match node::members::Message::decode(content) {
-            Ok(message) => format!("{message:?}"),
-            Err(error) => format!("members, unreadable: {error:?}"),
-        },
-        ServiceId::ADMISSION => match node::admission::Message::decode(content) {
-            Ok(message) => format!("{message:?}"),
-            Err(error) => format!("admission, unreadable: {error:?}"),
-        },
-        ServiceId::RAFT => match raft::Message::decode(&bytes::Bytes::copy_from_slice(content)) {
-            Ok(raft::Message::Append { term, prev_index, prev_term, commit, entries }) => {
-                let (first, count) = (prev_index.next(), entries.len());
-                format!(
-                    "Append of term {term}: {count} from {first} behind term {prev_term}, commit {commit}"
-                )
-            }
-            Ok(message) => format!("{message:?}"),
-            Err(error) => format!("raft, unreadable: {error:?}"),
-        },
-        service => format!("{service:?}, {} bytes", content.len()),
-    }
+fn seconds(time: Instant) -> String {
+    format!("{}.{:06}", time.as_micros() / 1_000_000, time.as_micros() % 1_000_000)
 }
 
 #[cfg(test)]
@@ -179,6 +178,5 @@ mod tests {
         let mut trace = Trace::new(true);
         trace.log(Instant::from_millis(1_234), || "node 1 starts".into());
         assert_eq!(trace.lines(), ["   1.234000 node 1 starts"]);
-        assert_eq!(describe(b"short"), "5 bytes that are no frame of the cluster");
     }
 }
