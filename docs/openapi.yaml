@@ -1139,7 +1139,7 @@ components:
       required: [id, state, reason, replicas, liars, quorum, fast_quorum, view, primary, number, decided_fast,
         low_watermark, high_watermark, entries, stored, group, head, waiting, signed, verified,
         bad_signatures, proven_liars, bad_signatures_from, disk_bytes_used, disk_bytes, signed_bytes_used,
-        signed_bytes]
+        signed_bytes, disk_bytes_free, missing_blocks, damaged_records, fetched_blocks]
       properties:
         id: {type: integer}
         state: {type: string}
@@ -1166,6 +1166,10 @@ components:
         bad_signatures_from: {type: string, nullable: true}
         disk_bytes_used: {type: integer}
         disk_bytes: {type: integer}
+        disk_bytes_free: {type: integer}
+        missing_blocks: {type: integer, nullable: true}
+        damaged_records: {type: integer, nullable: true}
+        fetched_blocks: {type: integer, nullable: true}
         signed_bytes_used: {type: integer}
         signed_bytes: {type: integer}
     Verification:

@@ -94,7 +94,8 @@ impl BftNode {
 
     /// Whether the caller may answer a request of this peer: it counts towards the same limit as the answers
     /// of this replica.
-    pub fn may_answer(&mut self, peer: NodeId) -> bool {
+    pub fn may_answer(&mut self, peer: NodeId, now: Instant) -> bool {
+        self.guard.note_time(now);
         self.config.keyring.slot(peer).is_some_and(|slot| self.guard.may_answer(slot))
     }
 

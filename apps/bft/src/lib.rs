@@ -31,7 +31,7 @@
 //! | `timing`, `guard` | timeouts and rate limits |
 //! | `evidence` | evidence of Byzantine behaviour |
 //! | `transfer` | catching up |
-//! | `persist`, `restore` | writes to the disk, and recovery after a restart |
+//! | `persist`, `room`, `restore` | writes to the disk, and recovery after a restart |
 //! | `abstention` | recovery after the loss of the signing record |
 //! | `adversary` | Byzantine replicas for tests |
 //!
@@ -159,6 +159,7 @@ mod record;
 mod requests;
 mod resending;
 mod restore;
+mod room;
 mod stall;
 mod state;
 mod status;

@@ -29,6 +29,17 @@ pub enum Record {
         /// The primary's signature.
         signature: Signature,
     },
+    /// What the caller may keep of [`Record::Accepted`] once it has stored the decision of that number.
+    Voted {
+        /// The view.
+        view: ViewNumber,
+        /// The sequence number.
+        sequence: Sequence,
+        /// The digest of the batch.
+        digest: Digest,
+        /// The primary's signature.
+        signature: Signature,
+    },
     /// A quorum has accepted the proposal. Written before the commit, and reported in the next view change.
     Prepared(Arc<QuorumCertificate>),
     /// The batch is decided. No vote depends on this record, but others may request the decision.
@@ -59,6 +70,7 @@ choice!(Record as Plain {
     5 => Stable(certificate),
     6 => Left(change),
     7 => Entered(new_view),
+    8 => Voted { view, sequence, digest, signature },
 } except Accepted);
 
 impl Record {

@@ -84,11 +84,20 @@ impl BftNode {
     fn replay_one(&mut self, record: Record) {
         match record {
             Record::Accepted { view, sequence, batch, signature } => {
+                self.replay_one(Record::Voted {
+                    view,
+                    sequence,
+                    digest: batch.digest(),
+                    signature,
+                });
+                if let Some(entry) = self.log.entry(sequence) {
+                    entry.keep(batch);
+                }
+            }
+            Record::Voted { view, sequence, digest, signature } => {
                 let Some(entry) = self.log.entry(sequence) else { return };
-                let (digest, is_verified) = (batch.digest(), false);
-                entry.accepted = Some(Accepted { view, digest, signature, is_verified });
+                entry.accepted = Some(Accepted { view, digest, signature, is_verified: false });
                 entry.voted = Some(Ballot { view, digest });
-                entry.keep(batch);
             }
             Record::Prepared(proof) => {
                 self.verified.insert(proof.identity());

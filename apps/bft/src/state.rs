@@ -27,6 +27,7 @@ use crate::persist::{Persistence, Recipient};
 use crate::recipients::Recipients;
 use crate::record::Record;
 use crate::requests::Requests;
+use crate::room::Room;
 use crate::stall::Stall;
 use crate::status::Counters;
 use crate::transfer::Transfer;
@@ -87,6 +88,7 @@ pub struct BftNode {
     /// How late this replica has recently been.
     pub(crate) backoff: Backoff,
     pub(crate) persistence: Persistence,
+    pub(crate) room: Room,
     /// Recently verified certificates.
     pub(crate) verified: Remembered,
     /// The message that is being verified, and the number of signatures that may still be verified in this
@@ -180,6 +182,7 @@ impl BftNode {
             vouching: Vouching::default(),
             backoff: Backoff::default(),
             persistence: Persistence::default(),
+            room: Room::UNLIMITED,
             verified: Remembered::default(),
             examining: None,
             proven_view: None,

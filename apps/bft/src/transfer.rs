@@ -12,6 +12,7 @@ use base::{Duration, Instant, limits};
 use bytes::Bytes;
 use crypto::Digest;
 
+use crate::batch::Batch;
 use crate::certificate::QuorumCertificate;
 use crate::message::Message;
 use crate::numbers::{Sequence, ViewNumber};
@@ -58,6 +59,49 @@ impl BftNode {
         if self.is_behind() {
             self.begin_fetch(self.next_peer(self.slot));
         }
+    }
+
+    /// The sequence number that [`BftNode::handle_proven`] would take now.
+    pub fn next_to_execute(&self) -> Option<Sequence> {
+        Some(self.executed.next()).filter(|next| *next <= self.log.high() && !self.is_installing())
+    }
+
+    /// Executes a decision that the caller has verified, or read from its own disk, if it is the next one.
+    /// Returns whether it is.
+    pub fn handle_proven(
+        &mut self,
+        batch: &Batch,
+        proof: &Arc<QuorumCertificate>,
+        now: Instant,
+    ) -> bool {
+        if self.next_to_execute() != Some(proof.sequence) {
+            return false;
+        }
+        self.note_time(now);
+        if proof.sequence <= self.log.low() {
+            self.execute(batch.clone(), proof.clone());
+            self.execute_decided();
+        } else {
+            self.decide(proof.clone(), Some(batch.clone()));
+        }
+        let executed = proof.sequence..=self.executed;
+        if matches!(&self.transfer, Transfer::State { certificate, .. } if executed.contains(&certificate.sequence))
+        {
+            self.transfer = Transfer::Idle;
+        }
+        true
+    }
+
+    /// The highest sequence number that may have been decided with this replica's vote; `None` if it has
+    /// lost its signing record. A view begins with everything that earlier ones may have decided.
+    pub fn frontier(&self) -> Option<Sequence> {
+        let open = self.log.open().filter(|(_, entry)| {
+            entry.committed.is_some()
+                || entry.accepted_in(self.view).is_some()
+                || !self.is_active() && entry.voted.is_some()
+        });
+        let last = open.last().map_or(self.log.low(), |(sequence, _)| sequence);
+        self.abstention.is_none().then_some(last.max(self.executed))
     }
 
     fn next_peer(&self, slot: usize) -> usize {

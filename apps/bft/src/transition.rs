@@ -30,7 +30,7 @@ use crate::votes::{Verified, Votes};
 impl BftNode {
     /// Proposes pending requests, as far as the window and flow control allow.
     pub(crate) fn propose_batches(&mut self) {
-        while self.leads() && self.may_sign() {
+        while self.leads() && self.may_sign() && !self.room.is_short {
             let first_open = self.executed.max(self.log.low());
             let has_room = self.next_sequence <= first_open.plus(self.config.in_flight_max);
             if !has_room || !self.log.contains(self.next_sequence) {
@@ -71,6 +71,9 @@ impl BftNode {
             return;
         }
         if !entry.has_voted_in(view) {
+            if !self.room.take(batch.length(), sequence <= self.executed.next()) {
+                return;
+            }
             entry.voted = Some(Ballot { view, digest });
             let batch = batch.clone();
             self.record(Record::Accepted { view, sequence, batch, signature });
@@ -410,7 +413,7 @@ impl BftNode {
         }
     }
 
-    fn execute(&mut self, batch: Batch, certificate: Arc<QuorumCertificate>) {
+    pub(crate) fn execute(&mut self, batch: Batch, certificate: Arc<QuorumCertificate>) {
         let sequence = certificate.sequence;
         self.executed = sequence;
         self.requests.note_executed(&batch, sequence);

@@ -1,4 +1,4 @@
-//! The records of the entry log on a node's disk: all decisions in order, with their certificates.
+//! The records of the entry log on a node's disk: all decisions, with their certificates.
 //!
 //! | kind | bytes |
 //! |---|---|
@@ -6,6 +6,7 @@
 //! | 2, executed | the same, for a batch of which every request was executed |
 //! | 3, checkpoint | the certificate of a checkpoint, whose state includes the head of the hash chain |
 //! | 4, state | such a certificate and the state, which replaces decisions that the node has missed |
+//! | 5, void | the index of a damaged record (8 bytes) that is no longer needed |
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -20,6 +21,7 @@ const DECIDED: u8 = 1;
 const EXECUTED: u8 = 2;
 const CHECKPOINT: u8 = 3;
 const STATE: u8 = 4;
+const VOID: u8 = 5;
 
 /// A record of the entry log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,6 +43,8 @@ pub enum Archived {
         /// The state, as encoded by [`crate::Ledger::snapshot`].
         state: Bytes,
     },
+    /// The record with this index is damaged, and the log is complete without it.
+    Void(u64),
 }
 
 impl Archived {
@@ -60,6 +64,10 @@ impl Archived {
                 certificate.encode(&mut writer);
                 writer.bytes(state);
                 STATE
+            }
+            Archived::Void(record) => {
+                Writer::new(&mut bytes).u64(*record);
+                VOID
             }
         };
         (kind, bytes.into())
@@ -85,6 +93,9 @@ impl Archived {
                 let certificate = Arc::new(QuorumCertificate::decode(&mut reader)?);
                 let state = bytes.slice_ref(reader.rest());
                 Ok(Archived::State { certificate, state })
+            }
+            VOID => {
+                reader.u64().and_then(|record| reader.finish().map(|()| Archived::Void(record)))
             }
             _ => Err(DecodeError),
         }

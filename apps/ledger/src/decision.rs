@@ -32,6 +32,11 @@ pub enum DecisionError {
 }
 
 impl Decision {
+    /// Its sequence number.
+    pub fn number(&self) -> u64 {
+        self.certificate.sequence.0
+    }
+
     /// Verifies the decision. This only needs the public keys and the quorum sizes of the group.
     ///
     /// # Errors

@@ -24,8 +24,10 @@
 extern crate alloc;
 
 mod archive;
+mod catalog;
 mod clients;
 mod decision;
+mod exchange;
 mod gateway;
 mod machine;
 mod request;
@@ -33,8 +35,10 @@ mod serials;
 mod verifier;
 
 pub use archive::Archived;
+pub use catalog::{Catalog, Extent};
 pub use clients::SignedEntry;
 pub use decision::{Decision, DecisionError};
+pub use exchange::Exchange;
 pub use gateway::{AppendError, Gateway, Receipt};
 pub use machine::{Executed, Ledger, Unfit, chain};
 pub use request::{Author, Request};

@@ -9,6 +9,7 @@ use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
 
+use crate::decision::Decision;
 use crate::request::{Author, Request};
 use crate::serials::{Serials, Stale};
 
@@ -140,6 +141,15 @@ impl Ledger {
         requests
             .filter_map(|(index, bytes)| self.execute(index, Request::read(bytes).ok()?))
             .collect()
+    }
+
+    /// Executes the next decision of an entry log, with [`Ledger::replay`] if it `is_clean`.
+    ///
+    /// # Panics
+    /// If it is not the next one.
+    pub fn apply_stored(&mut self, decision: &Decision, is_clean: bool) -> Vec<Executed> {
+        let execute = if is_clean { Ledger::replay } else { Ledger::apply };
+        execute(self, decision.certificate.sequence, &decision.batch)
     }
 
     fn execute(&mut self, index: usize, request: Request) -> Option<Executed> {

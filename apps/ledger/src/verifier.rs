@@ -105,6 +105,7 @@ impl Verifier {
             Archived::Decision { decision, is_clean } => self.take_decision(&decision, is_clean),
             Archived::Checkpoint(proof) => self.take_checkpoint(&proof),
             Archived::State { certificate, state } => self.take_state(&certificate, &state),
+            Archived::Void(_) => Ok(()),
         }
     }
 
@@ -143,7 +144,11 @@ impl Verifier {
         let ledger = ledger
             .filter(|one| one.applied() == proof.sequence && Digest::of(state) == proof.digest);
         let ledger = ledger.ok_or_else(|| self.fault(proof.sequence, Flaw::State))?;
-        if ledger.applied() <= self.ledger.applied() {
+        if ledger.applied() == self.ledger.applied() {
+            // The blocks before it were fetched later.
+            return self.take_checkpoint(proof);
+        }
+        if ledger.applied() < self.ledger.applied() {
             return Err(self.fault(proof.sequence, Flaw::Order));
         }
         self.absent += ledger.applied().0 - self.ledger.applied().0;

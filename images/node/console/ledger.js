@@ -80,6 +80,8 @@ function copy(status) {
   return facts({
     State: [badge(status.state), " ", status.reason],
     "Stored entries": status.stored,
+    "Missing blocks": status.missing_blocks > 0 && count(status.missing_blocks),
+    "Damaged records": status.damaged_records > 0 && count(status.damaged_records),
     Disk: [used, meter(status.disk_bytes_used, status.disk_bytes, used)],
     Batches: `${count(status.number)}, ${count(status.decided_fast)} in one phase`,
     Waiting: count(status.waiting),

@@ -3,6 +3,7 @@
 
 mod report;
 
+use std::collections::VecDeque;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use base::{ClusterId, LogIndex, NodeId};
 use bft::Sequence;
 use block::SECTOR_BYTES;
 use crypto::Digest;
-use ledger::Fault;
+use ledger::{Archived, Catalog, Fault};
 use ledger_service::{Part, Region};
 use store::anatomy::{self, Owner};
 use store::{Failure, Kind, Record, Table};
@@ -245,10 +246,11 @@ fn verify_log(
     progress: &mut dyn FnMut(u64, u64),
 ) -> anyhow::Result<()> {
     audit.remarks = Remarks { headers_from_copies: log.found.repaired, torn: log.found.torn };
-    let (first, last) = (log.found.first_index, log.found.last_index);
-    let mut next = first;
-    while next <= last {
-        let result = log.read(next, last).and_then(|records| {
+    let mut order = VecDeque::from(catalog(&mut log)?.order());
+    let (mut done, total) = (0, order.iter().map(|records| records.end - records.start).sum());
+    while let Some(wanted) = order.front_mut() {
+        let next = LogIndex(wanted.start);
+        let result = log.read(next, LogIndex(wanted.end - 1)).and_then(|records| {
             if records.is_empty() {
                 let mut flaw = Flaw::of_record(chain.verifier().damaged(), next);
                 flaw.reason.extend(log.damaged_sector.map(|sector| format!(" (sector {sector})")));
@@ -256,15 +258,34 @@ fn verify_log(
             }
             for record in records {
                 verify_record(&mut chain, &record, &mut audit.stored)?;
-                next = record.index.next();
+                (wanted.start, done) = (wanted.start + 1, done + 1);
             }
             Ok(())
         });
-        audit.update(&chain, next.0 - first.0);
-        progress(next.0 - 1, last.0);
+        audit.update(&chain, done);
+        progress(done, total);
         result?;
+        order.pop_front_if(|records| records.is_empty());
     }
     Ok(())
+}
+
+/// Finds out which record has which block.
+fn catalog(log: &mut Log<'_>) -> anyhow::Result<Catalog> {
+    let (mut catalog, mut next, last) =
+        (Catalog::default(), log.found.first_index, log.found.last_index);
+    while next <= last {
+        let records = log.read(next, last)?;
+        // There are none if the first is damaged.
+        for at in 0..records.len().max(1) {
+            match records.get(at).and_then(|it| Archived::decode(it.kind, &it.payload).ok()) {
+                Some(archived) => catalog.add(next.0, &archived),
+                None => _ = catalog.lose(next.0),
+            }
+            next = next.next();
+        }
+    }
+    Ok(catalog)
 }
 
 /// Adds a record to the chain, and the positions of its entries to `stored`.

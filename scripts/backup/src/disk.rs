@@ -159,7 +159,10 @@ impl<'a> NodeDisk<'a> {
         Log::open(&mut self.overlay(), Location::of_part(self.owner(), signed))?.visit(
             |record| {
                 last = last.max(match bft::Record::decode(&record.payload) {
-                    Ok(bft::Record::Accepted { sequence, .. }) => sequence.0,
+                    Ok(
+                        bft::Record::Accepted { sequence, .. }
+                        | bft::Record::Voted { sequence, .. },
+                    ) => sequence.0,
                     Ok(bft::Record::Prepared(proof) | bft::Record::Stable(proof)) => {
                         proof.sequence.0
                     }

@@ -94,6 +94,7 @@ impl Merger {
             }
             Archived::State { certificate, .. } => (certificate.sequence.0, Rank::State),
             Archived::Checkpoint(certificate) => (certificate.sequence.0, Rank::Checkpoint),
+            Archived::Void(_) => return Ok(()),
         };
         if !self.records.contains_key(&key) && self.is_valid(&archived) {
             self.records.insert(key, (kind, spool.put(payload)?));
@@ -112,6 +113,7 @@ impl Merger {
                 decision.verify(&self.keys.keyring, self.quorums).is_ok()
             }
             Archived::Checkpoint(certificate) => is_checkpoint(certificate),
+            Archived::Void(_) => false,
             Archived::State { certificate, state } => {
                 certificate.digest == Digest::of(state) && is_checkpoint(certificate)
             }

@@ -3,10 +3,8 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, limits};
-use bft::{
-    Batch, Event, Message, Output, Persist, ProposeError, QuorumCertificate, Record, Sequence,
-};
+use base::{Instant, limits};
+use bft::{Batch, Event, Message, Output, Persist, ProposeError, QuorumCertificate, Record};
 use bytes::Bytes;
 use crypto::Digest;
 use ledger::{Archived, Decision, Ledger};
@@ -16,7 +14,8 @@ use telemetry::Step;
 
 use alloc::sync::Arc;
 
-use super::answers::FULL;
+use super::appending::{FULL, Writer, receipt};
+use super::reading::Query;
 use super::signing::encode;
 use super::{Damage, LedgerService};
 
@@ -29,12 +28,6 @@ const UNKNOWN_OUTCOME: Response = Response::error(
 /// Maximum size of a decision on the disk, not counting its requests: their lengths, and the certificate.
 const DECISION_MORE_BYTES: usize =
     4 * limits::BFT_BATCH_MAX_REQUESTS + 64 * limits::BFT_REPLICAS_MAX + 1024;
-
-/// Reply to a client whose signed entry was executed before.
-const REPEATED: Response = Response::error(
-    ErrorCode::Repeated,
-    "an entry of this client with this sequence was appended before",
-);
 
 impl LedgerService {
     pub(super) fn take_from_bft(&mut self, output: Output, now: Instant) {
@@ -50,13 +43,15 @@ impl LedgerService {
             }
             Output::Persist(persist) => self.persist(persist, now),
             Output::Apply { sequence, batch, certificate } => {
-                self.execute(sequence, batch, certificate);
+                self.execute(Decision { batch, certificate }, now);
                 self.observation.step(Step::Executed, sequence);
             }
             Output::TakeCheckpoint { sequence } => {
                 let Some(replica) = &mut self.replica else { return };
                 let copy = replica.ledger.snapshot();
                 let digest = Digest::of(&copy);
+                // A replica that catches up passes checkpoints that nobody needs.
+                replica.copies = replica.copies.split_off(&replica.bft.log().low());
                 replica.copies.insert(sequence, copy);
                 let issued = self.entries.issued();
                 if self.entries.durable() >= issued {
@@ -121,41 +116,37 @@ impl LedgerService {
         } else {
             replica.tickets.push_back((issued, persist.ticket));
         }
-        self.renew();
     }
 
-    /// Appends all live records to the signature log again, so that everything before them can be removed.
-    /// This is done when the log is more than half full and less than half of that is live, or when its
-    /// damaged records are obsolete.
-    fn renew(&mut self) {
-        let Some(replica) = self.replica.as_mut().filter(|one| one.renewal.is_none()) else {
-            return;
-        };
-        let status = self.signed.store.status();
-        let is_worth = |used: u64, all: u64, live: u64| 2 * used > all && used > 2 * live;
-        let (live_records, live_bytes) = replica.signing.size();
-        let is_due = is_worth(status.body_bytes_used, status.body_bytes, live_bytes)
-            || is_worth(status.slots_used, status.slots, live_records);
-        match replica.damage {
-            Damage::None if is_due => {}
-            Damage::Settled => {}
-            Damage::None | Damage::Abstaining => return,
-        }
-        // If there is no room, try again later: the next stable checkpoint leaves fewer live records.
-        if let Ok(first) = self.signed.append(replica.signing.encode()) {
-            replica.renewal = Some((self.signed.issued(), first));
-            replica.damage = Damage::None;
-        }
-    }
-
-    /// Appends to the entry log and returns the index of the record.
-    fn archive(&mut self, archived: &Archived) -> Option<LogIndex> {
-        let (kind, bytes) = archived.encode();
-        let appended = self.entries.append(Vec::from([(kind, bytes)])).ok();
-        if appended.is_none() {
+    /// Appends to the entry log; returns false if it is full.
+    pub(super) fn archive(&mut self, archived: &Archived) -> bool {
+        let Some(replica) = &mut self.replica else { return false };
+        let Ok(record) = self.entries.append(Vec::from([archived.encode()])) else {
             self.fill_up("the ledger partition is full");
+            return false;
+        };
+        replica.history.catalog.add(record.0, archived);
+        if let Archived::Decision { decision, .. } = archived {
+            replica.history.recent.insert(record.0, decision.clone());
         }
-        appended
+        self.warn_of_space();
+        true
+    }
+
+    pub(super) fn has_room_for(&self, batch: &Batch) -> bool {
+        self.entries.room() >= (batch.length() + DECISION_MORE_BYTES) as u64
+    }
+
+    /// Appends a block to the entry log, unless it is there.
+    pub(super) fn keep_block(&mut self, decision: Decision) {
+        let Some(replica) = &mut self.replica else { return };
+        replica.reads.has_news = true;
+        if replica.history.catalog.find(decision.number()).is_none() {
+            let is_clean = replica.history.is_clean(&decision);
+            self.archive(&Archived::Decision { decision, is_clean });
+        } else {
+            self.have_logs_changed = true;
+        }
     }
 
     /// Stops taking part because the disk is full; existing entries are still served.
@@ -163,41 +154,36 @@ impl LedgerService {
         let Some(replica) = &mut self.replica else { return };
         replica.full = Some(reason);
         let lost = replica.gateway.forget_all();
-        let told = lost.map(|id| Effect::Respond(id, UNKNOWN_OUTCOME));
+        let told = lost.map(|writer| Effect::Respond(writer.id, UNKNOWN_OUTCOME));
         self.outputs.extend(told);
         self.log(Level::Error, format!("{reason}: this node only serves existing entries"));
     }
 
-    fn execute(&mut self, sequence: Sequence, batch: Batch, certificate: Arc<QuorumCertificate>) {
-        let view = certificate.view;
-        let (requests, length) = (batch.requests().len(), batch.length());
-        if self.entries.room() < (length + DECISION_MORE_BYTES) as u64 {
+    fn execute(&mut self, decision: Decision, now: Instant) {
+        let (sequence, has_room) =
+            (decision.certificate.sequence, self.has_room_for(&decision.batch));
+        let Some(replica) = &mut self.replica else { return };
+        if !has_room && replica.history.catalog.find(sequence.0).is_none() {
             return self.fill_up("the ledger partition is full");
         }
-        let Some(replica) = &mut self.replica else { return };
-        let all_executed = replica.ledger.apply(sequence, &batch);
-        let decision = Decision { batch, certificate };
-        let is_clean = all_executed.len() == requests;
-        let archived = Archived::Decision { decision: decision.clone(), is_clean };
-        let Some(record) = self.archive(&archived) else { return };
-        let Some(replica) = &mut self.replica else { return };
-        for executed in all_executed {
-            replica.history.log(&executed, record);
-            for receipt in replica.gateway.handle_executed(&executed) {
-                let values = Vec::from([
-                    Response::Integer(receipt.position.cast_signed()),
-                    Response::Data(format!("{}", receipt.head).into()),
-                    Response::Integer(view.0.cast_signed()),
-                ]);
-                let response = Response::Fields { names: &["seq", "digest", "view"], values };
-                let response = Response::Traced(telemetry::decision(sequence.0), response.into());
-                self.outputs.push_back(Effect::Respond(receipt.client, response));
+        let executed = replica.ledger.apply(sequence, &decision.batch);
+        replica.history.log(sequence.0, &executed);
+        replica.bft.handle_applied(sequence);
+        let mut signers = Vec::new();
+        for it in executed.iter().flat_map(|request| replica.gateway.handle_executed(request)) {
+            match it.client.claim {
+                Some(_) => signers.push(it.client),
+                None => self.outputs.push_back(Effect::Respond(
+                    it.client.id,
+                    receipt(it.position, it.head, &decision),
+                )),
             }
         }
-        let refused = replica.gateway.handle_refused(&decision.batch).into_iter();
-        self.outputs.extend(refused.map(|client| Effect::Respond(client, REPEATED)));
-        replica.history.keep(record, decision);
-        replica.bft.handle_applied(sequence);
+        signers.extend(replica.gateway.handle_refused(&decision.batch));
+        self.keep_block(decision);
+        for (id, claim) in signers.into_iter().filter_map(|it| Some((it.id, it.claim?))) {
+            self.read(id, Query::Receipt(claim), now);
+        }
     }
 
     /// Proposes the next request of the gateway; returns false if there is none, or if it was not accepted.
@@ -224,7 +210,7 @@ impl LedgerService {
     fn refuse_waiting(&mut self) -> bool {
         let Some(replica) = &mut self.replica else { return false };
         let refused = replica.gateway.forget_waiting();
-        let told = refused.map(|id| Effect::Respond(id, FULL));
+        let told = refused.map(|writer| Effect::Respond(writer.id, FULL));
         let before = self.outputs.len();
         self.outputs.extend(told);
         self.outputs.len() > before
@@ -255,11 +241,13 @@ impl LedgerService {
         else {
             return replica.bft.handle_state_refused(sequence, now);
         };
-        replica.ledger = ledger;
+        replica.history.skip(&mut replica.ledger, ledger);
+        replica.repair.wake(now);
+        replica.reads.has_news = true;
         replica.copies.insert(sequence, state.clone());
         let lost: Vec<_> = replica.gateway.forget_in_flight().collect();
         replica.bft.handle_state_installed(sequence, now);
-        for id in lost {
+        for Writer { id, .. } in lost {
             self.outputs.push_back(Effect::Respond(id, UNKNOWN_OUTCOME));
         }
         // Later decisions follow this state in the log.
@@ -282,7 +270,7 @@ impl LedgerService {
             Event::StateRefused { .. } => Level::Warn,
             Event::SigningAgain { .. } => {
                 if let Some(replica) = &mut self.replica {
-                    replica.damage = Damage::Settled;
+                    (replica.damage, self.have_logs_changed) = (Damage::Settled, true);
                 }
                 Level::Info
             }

@@ -78,9 +78,6 @@ const SIGNED_FIELDS: [&str; 3] = ["coterie-client", "coterie-sequence", "coterie
 /// The arguments of `ledger.append` from an HTTP request.
 fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
     let error = |text| Err(ServiceError::new(ErrorCode::Invalid, text));
-    if request.content.is_empty() {
-        return error("the body of the request is the entry, and it is empty");
-    }
     let field = |name: &str| request.fields.iter().find(|(field, _)| field == name);
     let signed: Vec<_> = SIGNED_FIELDS.into_iter().filter_map(field).collect();
     if !signed.is_empty() && signed.len() < SIGNED_FIELDS.len() {

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LogIndex, NodeId, Term};
+use base::{ClusterId, Duration, Instant, LogIndex, NodeId, Term};
 use block::{BlockCompletion, BlockRequest};
 use bytes::Bytes;
 use pool::Pool;
@@ -17,6 +17,11 @@ const TERM: Term = Term(1);
 /// Maximum overhead of a record: a header, and partially used sectors at both ends.
 const RECORD_MAX_BYTES: u64 = 64 + 2 * block::SECTOR_BYTES as u64;
 
+/// A log is checked for damage in steps of this size, at this interval, and with this pause between passes.
+const SCRUB_BYTES: usize = 128 * 1024;
+const SCRUB_EVERY: Duration = Duration::from_secs(2);
+const SCRUB_PAUSE: Duration = Duration::from_secs(30);
+
 /// An append-only log on a partition.
 #[derive(Debug)]
 pub(super) struct Log {
@@ -27,6 +32,8 @@ pub(super) struct Log {
     next: LogIndex,
     issued: u64,
     durable: u64,
+    /// The next record to check, and when; never while the log is empty.
+    scrub: Option<(LogIndex, Instant)>,
 }
 
 /// The records do not fit; nothing has changed.
@@ -52,11 +59,12 @@ impl Log {
             others: Vec::new(),
         };
         let store = Store::new(config, blocks).map_err(|error| format!("{error}"))?;
-        Ok(Log { part, store, found: None, next: LogIndex(1), issued: 0, durable: 0 })
+        Ok(Log { part, store, found: None, next: LogIndex(1), issued: 0, durable: 0, scrub: None })
     }
 
     /// Recovery is finished: new records follow those that were found.
-    pub(super) fn note_found(&mut self, recovered: Recovered) {
+    pub(super) fn note_found(&mut self, recovered: Recovered, now: Instant) {
+        self.scrub = (recovered.last_index.0 > 0).then_some((LogIndex(1), now + SCRUB_PAUSE));
         self.next = recovered.last_index.next();
         self.found = Some(recovered);
     }
@@ -91,8 +99,29 @@ impl Log {
     }
 
     /// All writes up to this one are durable.
-    pub(super) fn note_durable(&mut self, ticket: u64) {
+    pub(super) fn note_durable(&mut self, ticket: u64, now: Instant) {
         self.durable = self.durable.max(ticket);
+        self.scrub.get_or_insert((LogIndex(1), now + SCRUB_PAUSE));
+    }
+
+    /// The records before this one were checked.
+    pub(super) fn note_scrubbed(&mut self, next: LogIndex, now: Instant) {
+        if next <= self.store.status().durable_last {
+            self.scrub = Some((next, now + SCRUB_EVERY));
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.store.handle_timeout(now);
+        if let Some((next, _)) = self.scrub.filter(|(_, due)| *due <= now) {
+            self.scrub = Some((LogIndex(1), now + SCRUB_PAUSE));
+            // It only fails if there is nothing to check.
+            let _ = self.store.scrub(next.max(self.store.status().first_index), SCRUB_BYTES);
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        Instant::earliest([self.store.poll_timeout(), self.scrub.map(|(_, due)| due)])
     }
 
     /// The last write that was issued.

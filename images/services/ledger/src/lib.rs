@@ -2,7 +2,7 @@
 //! both.
 //!
 //! There are two logs on the disk. The signature log holds what consensus must remember across a restart
-//! ([`bft::Record`]); records up to a stable checkpoint are obsolete, and their space is reused (`signing`).
+//! ([`bft::Record`]); records up to a stable checkpoint are obsolete, and their space is reused (`renewal`).
 //! The entry log holds every decision with its certificate, checkpoint certificates, and states that were
 //! fetched from other replicas ([`ledger::Archived`]). It is append-only and never truncated. At startup both
 //! are read; the ledger and the index of its entries are rebuilt from the decisions.
@@ -14,14 +14,14 @@
 //! reserved for everything that honest nodes may have in flight. If malicious nodes have used that up, or the
 //! signature log is full, the replica stops taking part and only serves existing entries.
 //!
-//! Damage to the ledger's partitions disables the ledger on this node and nothing else: the other nodes
-//! continue without it, and `bft status` shows the reason.
+//! Missing and damaged blocks are fetched from other replicas (`repair`). A log that cannot be opened at all
+//! disables the ledger on this node and nothing else, and `bft status` shows the reason.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-mod answers;
+mod appending;
 #[cfg(feature = "adversary")]
 mod byzantine;
 mod command;
@@ -32,9 +32,12 @@ mod history;
 mod inbox;
 mod loading;
 mod metrics;
+mod peers;
 mod proof;
+mod reading;
 mod region;
-mod remote_entries;
+mod renewal;
+mod repair;
 mod signing;
 mod spans;
 mod storage;
@@ -48,18 +51,17 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LogIndex, NodeId, limits};
+use base::{ClusterId, Instant, LiteMap, NodeId, limits};
 use bft::{BftNode, FaultBound, Message, Quorums, Sequence};
 use block::BlockCompletion;
 use bytes::Bytes;
 use crypto::{Digest, Keyring, SigningKey};
-use ledger::{Author, Gateway, Ledger};
+use ledger::{Author, Exchange, Gateway, Ledger};
 use log::Level;
 use pool::Pool;
 use service::{Effect, Event, Identity, Request, RequestId, Response, Service};
 use telemetry::Page;
 
-use answers::Asked;
 use command::Command;
 pub use definition::DEFINITION;
 use disk_log::Log;
@@ -68,7 +70,6 @@ use inbox::Inbox;
 use loading::Loading;
 pub use proof::entry_proof;
 pub use region::{Part, Region};
-use remote_entries::{EntryMessage, RemoteEntries};
 use signing::Signing;
 pub use signing::encode as signed_record;
 use verifying::Verification;
@@ -110,7 +111,12 @@ pub(crate) struct LedgerService {
     is_held: bool,
     messages_refused: u64,
     inbox: Inbox,
-    remote_entries: RemoteEntries,
+    /// The reads of the entry log that are in progress.
+    purposes: LiteMap<u64, storage::Purpose>,
+    /// Whether the room in the signature log must be computed again.
+    have_logs_changed: bool,
+    /// The number of warnings about space that were due so far.
+    warnings: usize,
     /// The last message that was sent, and its encoding.
     encoded: Option<(Message, Bytes)>,
     #[cfg(feature = "adversary")]
@@ -124,7 +130,7 @@ pub(crate) struct LedgerService {
 struct Participant {
     bft: BftNode,
     ledger: Ledger,
-    gateway: Gateway<RequestId>,
+    gateway: Gateway<appending::Writer>,
     /// Signs the requests of the gateway.
     key: SigningKey,
     /// Snapshots of the state at checkpoints.
@@ -132,12 +138,12 @@ struct Participant {
     /// A state transfer in progress.
     incoming: Vec<u8>,
     history: History,
-    asked: Asked,
+    reads: reading::Reads,
+    repair: repair::Repair,
     verification: Option<Verification>,
     /// What a restart must find in the signature log.
     signing: Signing,
-    /// The write that rewrites the signature log, and its first record.
-    renewal: Option<(u64, LogIndex)>,
+    renewal: Option<renewal::Renewal>,
     damage: Damage,
     /// Tickets for consensus, reported when these writes to the signature log are durable …
     tickets: VecDeque<(u64, bft::Ticket)>,
@@ -192,7 +198,7 @@ enum Damage {
     None,
     /// Records were lost. It must not be rewritten, because the result would look intact.
     Abstaining,
-    /// The lost records are obsolete by now, so it can be rewritten.
+    /// The lost records are obsolete by now, or still in memory, so it can be rewritten.
     Settled,
 }
 
@@ -231,7 +237,9 @@ impl LedgerService {
             is_held: false,
             messages_refused: 0,
             inbox: Inbox::default(),
-            remote_entries: RemoteEntries::default(),
+            purposes: LiteMap::new(),
+            have_logs_changed: false,
+            warnings: 0,
             encoded: None,
             #[cfg(feature = "adversary")]
             byzantine,
@@ -269,21 +277,20 @@ impl LedgerService {
     /// Processes the next queued message, if the budget of this iteration allows another signature check.
     /// Returns false if it does not, or if the queue is empty.
     fn look_at_next(&mut self, now: Instant) -> bool {
-        let Some(replica) = self.replica.as_mut().filter(|replica| replica.full.is_none()) else {
-            return false;
-        };
-        if replica.bft.is_busy() || replica.bft.is_spent() {
+        let Some(replica) = &mut self.replica else { return false };
+        if replica.full.is_none() && (replica.bft.is_busy() || replica.bft.is_spent()) {
             return false;
         }
         let Some((from, content)) = self.inbox.pop() else { return false };
-        if EntryMessage::is_one(&content) {
-            match EntryMessage::decode(&content) {
-                Ok(word) => self.handle_entry_message(from, word, now),
+        if Exchange::is_one(&content) {
+            match Exchange::decode(&content) {
+                Ok(message) => self.handle_exchange(from, message, now),
                 Err(_) => self.messages_refused += 1,
             }
             return true;
         }
         match Message::decode(&content) {
+            _ if replica.full.is_some() => {}
             Ok(Message::Request(request)) => {
                 let is_taken = replica.take_request(from, request, &self.keyring, now);
                 self.messages_refused += u64::from(!is_taken);
@@ -307,7 +314,7 @@ impl LedgerService {
     }
 
     fn handle_message(&mut self, from: NodeId, content: Bytes) {
-        let Some(replica) = self.replica.as_ref().filter(|replica| replica.full.is_none()) else {
+        let Some(replica) = &self.replica else {
             return;
         };
         if replica.bft.is_muted(from) {
@@ -329,6 +336,7 @@ impl LedgerService {
         completion: BlockCompletion,
         now: Instant,
     ) -> Result<(), BlockCompletion> {
+        self.have_logs_changed |= self.replica.as_ref().is_some_and(|it| it.renewal.is_some());
         let rest = self.signed.handle_completion(completion, now);
         rest.or_else(|completion| self.entries.handle_completion(completion, now))
     }
@@ -357,12 +365,15 @@ impl Service for LedgerService {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.signed.store.handle_timeout(now);
-        self.entries.store.handle_timeout(now);
+        self.signed.handle_timeout(now);
+        self.entries.handle_timeout(now);
         #[cfg(feature = "adversary")]
         self.send_due_forgeries(now);
         self.verify_on(now);
-        self.seek_on(now);
+        self.repair_on(now);
+        if let Some(Participant { reads, .. }) = &mut self.replica {
+            reads.has_news |= reads.due().is_some_and(|due| due <= now);
+        }
         if let Some(replica) = &mut self.replica
             && replica.full.is_none()
             && replica.bft.poll_timeout().is_some_and(|at| at <= now)
@@ -376,8 +387,10 @@ impl Service for LedgerService {
         let bft = replica.and_then(|replica| replica.bft.poll_timeout());
         #[cfg(feature = "adversary")]
         let bft = Instant::earliest([bft, self.byzantine.deadline()]);
-        let stores = [&self.signed, &self.entries].map(|log| log.store.poll_timeout());
-        let others = [self.verification_due(), self.remote_entries.deadline()];
+        let stores = [&self.signed, &self.entries].map(Log::poll_timeout);
+        let reads = self.replica.as_ref().and_then(|replica| replica.reads.due());
+        let others =
+            [self.verification_due(), reads, replica.and_then(|replica| replica.repair.due())];
         Instant::earliest([Instant::earliest(stores), bft, Instant::earliest(others)])
     }
 
@@ -394,10 +407,16 @@ impl Service for LedgerService {
                 self.take_from_entries(output, now);
                 continue;
             }
-            let replica = self.replica.as_mut().filter(|replica| replica.full.is_none())?;
-            if let Some(output) = replica.bft.poll_output() {
+            let replica = self.replica.as_mut()?;
+            if let Some(output) =
+                replica.full.is_none().then(|| replica.bft.poll_output()).flatten()
+            {
                 self.take_from_bft(output, now);
-            } else if !self.look_at_next(now) && !self.propose(now) {
+            } else if !(self.make_room()
+                || self.look_at_next(now)
+                || self.propose(now)
+                || self.continue_reads(now))
+            {
                 return self.outputs.pop_front();
             }
         }

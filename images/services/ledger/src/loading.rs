@@ -1,10 +1,11 @@
-//! Startup: reads the signature log, then the entry log, each from start to end.
+//! Startup: reads the signature log, then the entry log, each from start to end. Blocks that had to wait
+//! for a repaired one are then read again.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex};
+use base::{Instant, LogIndex, limits};
 use bft::{BftNode, Config, FaultBound, Restored, Sequence, SigningRecord};
 use bytes::Bytes;
 use crypto::Digest;
@@ -12,8 +13,9 @@ use ledger::{Archived, Decision, Gateway, Ledger};
 use log::Level;
 use store::{Record, Recovered};
 
-use super::answers::Asked;
 use super::history::History;
+use super::reading::Reads;
+use super::repair::Repair;
 use super::signing::Signing;
 use super::{Damage, LedgerService, Participant, kind};
 
@@ -35,8 +37,8 @@ pub(super) struct Loading {
     /// Whether a record of the signature log that may still matter is lost.
     is_damaged: bool,
     ledger: Ledger,
-    /// Certificates of the decisions after the last checkpoint.
-    decided: Vec<bft::Record>,
+    /// Certificates of the last window of decisions.
+    decided: VecDeque<bft::Record>,
     history: History,
     copies: BTreeMap<Sequence, Bytes>,
 }
@@ -59,7 +61,7 @@ impl LedgerService {
             signing: Signing::default(),
             is_damaged: false,
             ledger: Ledger::new(self.keyring.clone()),
-            decided: Vec::new(),
+            decided: VecDeque::new(),
             history: History::default(),
             copies: BTreeMap::new(),
         });
@@ -74,7 +76,12 @@ impl LedgerService {
         if loading.next > loading.last {
             match self.entries.found.take() {
                 Some(found) => loading.turn_to_entries(&found),
-                None => return self.begin(now),
+                None => match loading.history.replayable(Some(loading.ledger.applied().0 + 1)) {
+                    Some(it) => {
+                        (loading.next, loading.last) = (LogIndex(it.start), LogIndex(it.end - 1))
+                    }
+                    None => return self.begin(now),
+                },
             }
         }
         let (next, last) = (loading.next, loading.last);
@@ -95,10 +102,10 @@ impl LedgerService {
             loading.next = loading.next.next();
         }
         for record in records {
-            loading.next = record.index.next();
             if loading.take(record).is_none() {
                 loading.note_damage();
             }
+            loading.next = loading.next.next();
         }
         self.read_on(now);
     }
@@ -129,6 +136,16 @@ impl LedgerService {
         let view = bft.status().view;
         let text = format!("{} entries in {applied} batches, view {view}", ledger.length());
         self.log(Level::Info, text);
+        if let count @ 1.. = history.catalog.damaged().len() {
+            self.log(Level::Error, format!("damaged records in the entry log: {count}"));
+        }
+        self.warn_of_space();
+        let mut repair = Repair::default();
+        if history.catalog.last().max(applied.0) > 0 || !history.catalog.damaged().is_empty() {
+            repair.wake(now);
+        }
+        self.have_logs_changed = true;
+        bft.set_room(0);
         self.replica = Some(Participant {
             bft,
             ledger,
@@ -137,7 +154,8 @@ impl LedgerService {
             copies,
             incoming: Vec::new(),
             history,
-            asked: Asked::default(),
+            reads: Reads::new(epoch),
+            repair,
             verification: None,
             signing,
             renewal: None,
@@ -157,10 +175,12 @@ impl Loading {
         (self.next, self.last) = (found.first_index, found.last_index);
     }
 
-    /// A record is lost. In the entry log that does no harm: it contains no votes, and other nodes have the
-    /// entry, so the replica resumes from the state before it.
+    /// The next record is lost. The entry log contains no votes, and other nodes have its blocks.
     fn note_damage(&mut self) {
-        self.is_damaged |= !self.is_at_entries;
+        match self.is_at_entries {
+            true => _ = self.history.catalog.lose(self.next.0),
+            false => self.is_damaged = true,
+        }
     }
 
     /// Processes a record; `None` if it is invalid.
@@ -181,45 +201,37 @@ impl Loading {
     }
 
     fn take_archived(&mut self, record: Record) -> Option<()> {
-        match Archived::decode(record.kind, &record.payload).ok()? {
-            Archived::Decision { decision, is_clean } => {
-                self.take_decision(record.index, &decision, is_clean);
-            }
-            Archived::Checkpoint(proof) => {
-                self.copies = self.copies.split_off(&proof.sequence);
-                self.decided.retain(|one| is_behind(one, proof.sequence));
-            }
+        let archived = Archived::decode(record.kind, &record.payload).ok()?;
+        self.history.catalog.add(record.index.0, &archived);
+        match archived {
+            Archived::Decision { decision, is_clean } => self.take_decision(&decision, is_clean),
+            Archived::Checkpoint(proof) => self.copies = self.copies.split_off(&proof.sequence),
             Archived::State { state, .. } => {
-                let keyring = self.ledger.keyring().clone();
-                self.ledger = Ledger::restore(&state, keyring).ok()?;
+                let ledger = Ledger::restore(&state, self.ledger.keyring().clone()).ok()?;
+                self.history.skip(&mut self.ledger, ledger);
                 self.copies.insert(self.ledger.applied(), state);
             }
+            Archived::Void(_) => {}
         }
         Some(())
     }
 
-    /// Executes a decision that this replica had executed before. Decisions after a gap are skipped: the
-    /// missing ones are fetched from other nodes.
-    fn take_decision(&mut self, record: LogIndex, decision: &Decision, is_clean: bool) {
+    /// Executes a decision if it is the next one, of the ledger or of a gap.
+    fn take_decision(&mut self, decision: &Decision, is_clean: bool) {
         let number = decision.certificate.sequence;
+        self.signing.note_stored(decision);
         if number != self.ledger.applied().next() {
-            return;
+            return self.history.fill(decision, is_clean);
         }
-        let executed = match is_clean {
-            true => self.ledger.replay(number, &decision.batch),
-            false => self.ledger.apply(number, &decision.batch),
-        };
-        for executed in executed {
-            self.history.log(&executed, record);
-        }
-        if number.0.is_multiple_of(base::limits::BFT_CHECKPOINT_EVERY) {
+        self.history.log(number.0, &self.ledger.apply_stored(decision, is_clean));
+        if number.0.is_multiple_of(limits::BFT_CHECKPOINT_EVERY) {
+            self.copies =
+                self.copies.split_off(&Sequence(number.0.saturating_sub(limits::BFT_WINDOW)));
             self.copies.insert(number, self.ledger.snapshot());
         }
-        self.decided.push(bft::Record::Committed(decision.certificate.clone()));
+        if self.decided.len() as u64 == limits::BFT_WINDOW {
+            self.decided.pop_front();
+        }
+        self.decided.push_back(bft::Record::Committed(decision.certificate.clone()));
     }
-}
-
-/// Whether the record is the certificate of a decision after this sequence number.
-fn is_behind(record: &bft::Record, number: Sequence) -> bool {
-    matches!(record, bft::Record::Committed(proof) if proof.sequence > number)
 }

@@ -15,9 +15,19 @@ pub(super) fn write(service: &LedgerService, page: &mut Page) {
     page.counter("coterie_bft_messages_refused_total", "Malformed messages.", refused);
     let help = "Messages dropped because too many from their sender were queued.";
     page.counter("coterie_bft_messages_dropped_total", help, service.messages_dropped());
-    let (Some(bft), Some(ledger)) = (service.bft(), service.ledger()) else { return };
-    page.gauge("coterie_ledger_entries", "Ledger entries.", ledger.length());
-    let status = bft.status();
+    let Some(replica) = &service.replica else { return };
+    page.gauge("coterie_ledger_entries", "Ledger entries.", replica.ledger.length());
+    page.gauge("coterie_ledger_free_bytes", "Space for new entries.", service.free_bytes());
+    page.gauge(
+        "coterie_ledger_missing_blocks",
+        "Blocks that this disk lacks.",
+        replica.missing_blocks(),
+    );
+    let damaged = replica.history.catalog.damaged().len();
+    page.gauge("coterie_ledger_damaged_records", "Records that wait for their repair.", damaged);
+    let help = "Missing blocks fetched from other nodes.";
+    page.counter("coterie_ledger_fetched_blocks_total", help, replica.repair.fetched);
+    let status = replica.bft.status();
     let counters = status.counters;
     page.gauge("coterie_bft_view", "Current view.", status.view);
     page.gauge(

@@ -3,24 +3,45 @@
 //!
 //! A stable checkpoint makes the records of all sequence numbers up to it obsolete (OSDI '99, section 4.3), a
 //! new view those of earlier view changes, and a later record of a sequence number an earlier one. What
-//! remains is small: the window, one certificate and one view. When half of the log is in use, the live
-//! records are appended again in one write, after a marker. When that is durable, everything before the
-//! marker is removed.
+//! remains is small: the window, one certificate and one view.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bft::{Record, Sequence};
 use bytes::Bytes;
+use ledger::Decision;
 
 use super::kind;
+
+/// The header and padding of a record on the disk.
+const OVERHEAD_BYTES: usize = 72;
+
+/// How the live records are written again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Form {
+    /// As they were. Releases up to 0.2.0 read only this, so it is preferred.
+    Whole,
+    /// With digests in place of the batches that the entry log has.
+    Short,
+}
+
+#[derive(Debug)]
+struct Live {
+    record: Record,
+    /// Its size on the disk, and how much less that is in the short form.
+    bytes: usize,
+    saving: usize,
+}
 
 /// The live records.
 #[derive(Debug, Default)]
 pub(super) struct Signing {
-    /// In log order, each with its size.
-    records: VecDeque<(Record, usize)>,
+    /// In log order.
+    records: VecDeque<Live>,
+    /// The sums of all.
     bytes: usize,
+    saving: usize,
     /// Whether a view change is in progress. Its claims must remain provable as they were made, so no record
     /// becomes obsolete meanwhile.
     is_changing: bool,
@@ -41,35 +62,71 @@ impl Signing {
             }
             Record::Stable(_)
             | Record::Accepted { .. }
+            | Record::Voted { .. }
             | Record::Prepared(_)
             | Record::Committed(_)
             | Record::Checkpoint { .. } => self.retain(|old| !replaces(&record, old)),
         }
-        self.bytes += length;
-        self.records.push_back((record, length));
+        self.bytes += length + OVERHEAD_BYTES;
+        self.records.push_back(Live { record, bytes: length + OVERHEAD_BYTES, saving: 0 });
     }
 
     fn retain(&mut self, keeps: impl Fn(&Record) -> bool) {
-        self.records.retain(|(record, _)| keeps(record));
-        self.bytes = self.records.iter().map(|(_, length)| length).sum();
+        self.records.retain(|live| {
+            let is_kept = keeps(&live.record);
+            if !is_kept {
+                self.bytes -= live.bytes;
+                self.saving -= live.saving;
+            }
+            is_kept
+        });
     }
 
-    /// Number of records, and their total size.
-    pub(super) fn size(&self) -> (u64, u64) {
-        (self.records.len() as u64, self.bytes as u64)
+    /// A decision is durable in the entry log. Its batch completes a short record, and the records of its
+    /// sequence number may be shortened: no other batch can be decided there.
+    pub(super) fn note_stored(&mut self, decision: &Decision) {
+        let is_its = |live: &&mut Live| number(&live.record) == Some(decision.certificate.sequence);
+        for live in self.records.iter_mut().filter(is_its) {
+            if let Record::Voted { view, sequence, digest, signature } = live.record
+                && digest == decision.batch.digest()
+            {
+                live.record =
+                    Record::Accepted { view, sequence, batch: decision.batch.clone(), signature };
+                let bytes = encode(&live.record).1.len() + OVERHEAD_BYTES;
+                self.bytes = self.bytes + bytes - core::mem::replace(&mut live.bytes, bytes);
+            }
+            if let Record::Accepted { batch, .. } = &live.record {
+                let saving = batch.length().saturating_sub(size_of_val(&batch.digest()));
+                self.saving += saving - core::mem::replace(&mut live.saving, saving);
+            }
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.records.len() as u64
+    }
+
+    /// The most that all records take on the disk.
+    pub(super) fn bytes(&self, form: Form) -> u64 {
+        (self.bytes - if form == Form::Short { self.saving } else { 0 }) as u64
     }
 
     /// All records after a marker, to be appended to the log.
-    pub(super) fn encode(&self) -> Vec<(u8, Bytes)> {
-        let again = (kind::AGAIN, Bytes::new());
-        core::iter::once(again)
-            .chain(self.records.iter().map(|(record, _)| encode(record)))
-            .collect()
+    pub(super) fn encode(&self, form: Form) -> Vec<(u8, Bytes)> {
+        let records = self.records.iter().map(|live| match live.record {
+            Record::Accepted { view, sequence, ref batch, signature }
+                if form == Form::Short && live.saving > 0 =>
+            {
+                encode(&Record::Voted { view, sequence, digest: batch.digest(), signature })
+            }
+            _ => encode(&live.record),
+        });
+        core::iter::once((kind::AGAIN, Bytes::new())).chain(records).collect()
     }
 
     /// All records in log order.
     pub(super) fn records(&self) -> Vec<Record> {
-        self.records.iter().map(|(record, _)| record.clone()).collect()
+        self.records.iter().map(|live| live.record.clone()).collect()
     }
 }
 
@@ -100,7 +157,9 @@ fn replaces(new: &Record, old: &Record) -> bool {
 /// The sequence number of a record.
 fn number(record: &Record) -> Option<Sequence> {
     match record {
-        Record::Accepted { sequence, .. } | Record::Checkpoint { sequence, .. } => Some(*sequence),
+        Record::Accepted { sequence, .. }
+        | Record::Voted { sequence, .. }
+        | Record::Checkpoint { sequence, .. } => Some(*sequence),
         Record::Prepared(proof) | Record::Committed(proof) | Record::Stable(proof) => {
             Some(proof.sequence)
         }

@@ -1,12 +1,28 @@
 //! Handles the outputs of the two logs on the disk.
 
 use alloc::format;
+use alloc::vec::Vec;
+use core::ops::Range;
 
-use base::Instant;
+use base::{Instant, LogIndex, NodeId, limits};
+use ledger::Decision;
 use log::Level;
 use service::Effect;
+use store::Record;
 
-use crate::{LedgerService, verifying};
+use crate::history::Run;
+use crate::reading::Read;
+use crate::{Damage, LedgerService};
+
+/// Why records of the entry log are read.
+#[derive(Debug)]
+pub(crate) enum Purpose {
+    Entry(Read, Run),
+    /// For a peer, from this block on.
+    Blocks(NodeId, u64),
+    Replay,
+    Verification,
+}
 
 impl LedgerService {
     pub(crate) fn take_from_signed(&mut self, output: store::Output, now: Instant) {
@@ -16,11 +32,21 @@ impl LedgerService {
             }
             store::Output::Recovered(found) => {
                 self.outputs.push_back(Effect::Signed(Some(found.last_index.0)));
-                self.signed.note_found(found);
+                self.signed.note_found(found, now);
                 self.load(now);
             }
             store::Output::Persisted(ticket) => self.note_signed_durable(ticket, now),
             store::Output::Read(_, records) => self.load_records(records, now),
+            store::Output::Scrubbed(next) => self.signed.note_scrubbed(next, now),
+            store::Output::Damaged(damage) => {
+                // A running replica has all live records in its memory.
+                match self.replica.as_mut().map(|replica| &mut replica.damage) {
+                    Some(Damage::Abstaining) => return,
+                    Some(state) => (*state, self.have_logs_changed) = (Damage::Settled, true),
+                    None => {}
+                }
+                self.log(Level::Error, format!("in the signature log, {damage}"));
+            }
             other => self.handle_store_error(other),
         }
     }
@@ -31,25 +57,61 @@ impl LedgerService {
                 self.outputs.push_back(Effect::Disk(self.entries.outward(request)));
             }
             store::Output::Recovered(found) => {
-                self.entries.note_found(found);
+                self.entries.note_found(found, now);
                 self.load(now);
             }
-            store::Output::Persisted(ticket) => self.note_entries_durable(ticket),
+            store::Output::Persisted(ticket) => self.note_entries_durable(ticket, now),
             store::Output::Read(_, records) if self.loading.is_some() => {
                 self.load_records(records, now);
             }
-            store::Output::Read(verifying::QUESTION, records) => self.take_verified(records, now),
-            store::Output::Read(id, records) => self.answer_from(id, records),
+            store::Output::Read(id, records) => self.take_records(id, records, now),
+            store::Output::Scrubbed(next) => self.entries.note_scrubbed(next, now),
+            store::Output::Damaged(damage) => {
+                if let Some(replica) = &mut self.replica
+                    && replica.history.catalog.lose(damage.index.0)
+                {
+                    replica.repair.wake(now);
+                    self.log(Level::Error, format!("in the entry log, {damage}"));
+                }
+            }
             other => self.handle_store_error(other),
+        }
+    }
+
+    /// Starts to read the first of these records, and some more. Returns false if it is not durable yet.
+    pub(crate) fn read_entries(&mut self, records: Range<u64>, purpose: Purpose) -> bool {
+        let id = self.purposes.last().map_or(0, |(id, _)| id + 1);
+        let (first, last) = (LogIndex(records.start), LogIndex(records.end - 1));
+        let is_begun =
+            self.entries.store.read(id, first, last, limits::LEDGER_FETCH_MAX_BYTES).is_ok();
+        if is_begun {
+            self.purposes.insert(id, purpose);
+        }
+        is_begun
+    }
+
+    /// There are no records if the first is damaged, which the store has reported before.
+    fn take_records(&mut self, id: u64, records: Vec<Record>, now: Instant) {
+        let Some((purpose, replica)) = self.purposes.remove(&id).zip(self.replica.as_mut()) else {
+            return;
+        };
+        match purpose {
+            Purpose::Entry(read, run) => match records.first() {
+                Some(record) => self.answer(&read, run, Decision::decode(&record.payload).ok()),
+                None => self.attempt(read, now),
+            },
+            Purpose::Blocks(peer, first) => self.send_blocks(peer, first, records),
+            Purpose::Replay => replica.repair.take_records(records, now),
+            Purpose::Verification => self.take_verified(records, now),
         }
     }
 
     fn handle_store_error(&mut self, output: store::Output) {
         match output {
-            store::Output::Damaged(damage) => self.log(Level::Error, format!("{damage}")),
             store::Output::Failed(failure) => self.stop(format!("{failure}")),
-            // There are no snapshots, and records are not repaired.
+            // There are no snapshots, and only copies of headers are repaired in place.
             store::Output::Request(_)
+            | store::Output::Damaged(_)
             | store::Output::Recovered(_)
             | store::Output::Persisted(_)
             | store::Output::Read(..)
@@ -64,25 +126,25 @@ impl LedgerService {
     }
 
     fn note_signed_durable(&mut self, ticket: u64, now: Instant) {
-        self.signed.note_durable(ticket);
+        self.signed.note_durable(ticket, now);
+        self.have_logs_changed = true;
         self.outputs.push_back(Effect::Signed(Some(self.signed.store.status().durable_last.0)));
         let Some(replica) = &mut self.replica else { return };
         while let Some((_, ticket)) = replica.tickets.pop_front_if(|(at, _)| *at <= ticket) {
             replica.bft.handle_persisted(ticket, now);
         }
-        if let Some((_, first)) = replica.renewal.take_if(|(at, _)| *at <= ticket)
-            && let Err(error) = self.signed.store.compact(first)
-        {
-            // Nothing is lost: compaction is tried again when more records are obsolete.
-            self.log(Level::Warn, format!("the signature log could not be compacted: {error:?}"));
-        }
     }
 
-    fn note_entries_durable(&mut self, ticket: u64) {
-        self.entries.note_durable(ticket);
+    fn note_entries_durable(&mut self, ticket: u64, now: Instant) {
+        self.entries.note_durable(ticket, now);
+        self.have_logs_changed = true;
         let last = self.entries.store.status().durable_last;
         let Some(replica) = &mut self.replica else { return };
-        replica.history.note_durable(last);
+        while let Some(written) =
+            replica.history.recent.first_entry().filter(|it| *it.key() <= last.0)
+        {
+            replica.signing.note_stored(&written.remove());
+        }
         while let Some((_, sequence, digest)) =
             replica.checkpoints.pop_front_if(|(at, ..)| *at <= ticket)
         {

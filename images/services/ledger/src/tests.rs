@@ -2,12 +2,13 @@
 
 #[cfg(feature = "adversary")]
 mod flood;
-mod remote_entries;
+mod reads;
+mod repair;
 mod room;
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use base::{ClusterId, Duration, Prng};
+use base::{ClusterId, Duration, LogIndex, Prng};
 use kv::Reply;
 use ledger::SignedEntry;
 use pool::PAGE_BYTES;
@@ -23,6 +24,7 @@ const SECTORS: u64 = 128 * 1024;
 struct World {
     nodes: Vec<Option<LedgerService>>,
     disks: Vec<Disk>,
+    sectors: u64,
     wires: VecDeque<(u16, u16, Bytes)>,
     /// Number of messages by sender and receiver.
     sent: BTreeMap<(u16, u16), u64>,
@@ -36,7 +38,12 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> World {
+        World::with_disks(seed, SECTORS)
+    }
+
+    fn with_disks(seed: u64, sectors: u64) -> World {
         let mut world = World {
+            sectors,
             nodes: (0..4).map(|_| None).collect(),
             disks: (0..4).map(|_| Disk::default()).collect(),
             wires: VecDeque::new(),
@@ -56,7 +63,7 @@ impl World {
         let mut file = file(node as u8, 4);
         let identity = Identity::take(id(node), ClusterId(1), &mut file).unwrap();
         let blocks = [4, 4].map(|count| Pool::on_heap(count, 4 * PAGE_BYTES));
-        let disk = (Region::of(SECTORS), blocks, may_format);
+        let disk = (Region::of(self.sectors), blocks, may_format);
         let seed = self.prng.next_u64();
         let service = LedgerService::new((id(node), ClusterId(1)), identity, disk, seed);
         self.nodes[usize::from(node) - 1] = Some(service.unwrap());
@@ -65,6 +72,15 @@ impl World {
     fn crash(&mut self, node: u16) {
         self.nodes[usize::from(node) - 1] = None;
         self.disks[usize::from(node) - 1].crash();
+    }
+
+    fn restart_all(&mut self) {
+        (1..=4).for_each(|node| self.crash(node));
+        (1..=4).for_each(|node| self.start(node, false));
+    }
+
+    fn replica(&self, node: u16) -> &Participant {
+        self.of(node).replica.as_ref().unwrap_or_else(|| panic!("{node} is off: {:?}", self.notes))
     }
 
     fn of(&self, node: u16) -> &LedgerService {
@@ -202,8 +218,7 @@ fn what_was_answered_survives_a_power_failure() {
                 assert_eq!(answered.insert(position(&reply), entry.clone()), None);
             }
         }
-        (1..=4).for_each(|node| world.crash(node));
-        (1..=4).for_each(|node| world.start(node, false));
+        world.restart_all();
         world.run(1_500);
     }
     assert!(answered.len() >= 8, "{}", answered.len());
@@ -326,28 +341,39 @@ fn a_client_signs_for_itself() {
         SignedEntry { entry, client, sequence, signature }
     };
     let command = |signed| Command::AppendSigned(alloc::boxed::Box::new(signed));
-    // Sent to all nodes at once, every request is answered: with the position, or as a repeated one.
+    // Sent to all nodes at once, every request is answered with the position.
     let questions: Vec<_> =
         (1..=4).map(|node| world.ask(node, command(signed(1, "at all of them")))).collect();
     world.run(2_000);
     for question in questions {
         let reply = world.replies.remove(&question).expect("everybody is answered");
-        match reply {
-            Reply::Error(text) => assert!(text.starts_with(b"REPEATED"), "{text:?}"),
-            reply => assert_eq!(position(&reply), 1),
-        }
+        assert_eq!(position(&reply), 1);
     }
     let reply = world.answer(3, command(signed(9, "later")));
     assert_eq!((position(&reply), world.length(1)), (2, 2));
+    // Of two entries with one sequence, only one is acknowledged.
+    let rivals =
+        [(2, "a"), (4, "b")].map(|(node, entry)| world.ask(node, command(signed(200, entry))));
+    world.run(500);
+    let is_refused = rivals.map(|it| format!("{:?}", world.replies[&it]).contains("at position 3"));
+    let winner = world.answer(1, Command::Get(3));
+    assert_eq!(is_refused, ["a", "b"].map(|it| winner != Reply::Bulk(it.into())));
     let refusals = [
-        (signed(9, "later"), "REPEATED "),
-        (signed(9, "other"), "REPEATED "),
+        (
+            signed(9, "other"),
+            "REPEATED another entry of this client with this sequence is at position 2",
+        ),
+        (signed(5, "too late"), "REPEATED the sequence is 0, or 64 or more below"),
         (SignedEntry { sequence: 10, ..signed(11, "x") }, "ERR the signature"),
         (SignedEntry { client: [0; 32], ..signed(11, "x") }, "ERR the client's key"),
     ];
-    (1..=4).for_each(|node| world.crash(node));
-    (1..=4).for_each(|node| world.start(node, false));
+    world.restart_all();
     world.run(1_000);
+    assert_eq!(
+        world.answer(2, command(signed(9, "later"))),
+        reply,
+        "a retry gets the same receipt"
+    );
     for (signed, refusal) in refusals {
         let Reply::Error(text) = world.answer(2, command(signed)) else { panic!("{refusal}") };
         assert!(String::from_utf8_lossy(&text).starts_with(refusal), "{text:?}");

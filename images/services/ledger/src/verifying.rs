@@ -1,27 +1,30 @@
 //! `bft verify`: verifies the whole chain on this node's disk again, one record at a time in the background.
 
+use alloc::collections::VecDeque;
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use core::ops::Range;
 
-use base::{Duration, Instant, LogIndex, limits};
+use base::{Duration, Instant, limits};
 use ledger::{Fault, Verifier};
 use service::Response;
 use shell::{Record, Report, Value};
 use store::Record as Stored;
 
 use super::LedgerService;
+use super::storage::Purpose;
 use super::views::NO_REPLICA;
 
-/// ID of the reads for verification; no client request has it.
-pub(super) const QUESTION: u64 = u64::MAX;
+const EVERY: Duration = Duration::from_millis(limits::LEDGER_VERIFY_EVERY_MS);
 
 /// State of a verification.
 #[derive(Debug)]
 pub(super) struct Verification {
     verifier: Verifier,
-    next: LogIndex,
-    /// The end of the log when the verification started.
-    last: LogIndex,
+    /// The records that are left of those that the log had at the start.
+    order: VecDeque<Range<u64>>,
+    done: u64,
+    total: u64,
     fault: Option<Fault>,
     /// When to read the next record; `None` while a read is pending, and at the end.
     due: Option<Instant>,
@@ -29,7 +32,7 @@ pub(super) struct Verification {
 
 impl Verification {
     fn is_over(&self) -> bool {
-        self.fault.is_some() || self.next > self.last
+        self.fault.is_some() || self.order.is_empty()
     }
 }
 
@@ -47,11 +50,12 @@ impl LedgerService {
         if replica.verification.as_ref().is_some_and(|one| !one.is_over() || !is_anew) {
             return;
         }
-        let status = self.entries.store.status();
+        let order = replica.history.catalog.order();
         replica.verification = Some(Verification {
             verifier: Verifier::new(self.keyring.clone(), self.quorums),
-            next: status.first_index,
-            last: status.durable_last,
+            done: 0,
+            total: order.iter().map(|it| it.end - it.start).sum(),
+            order: order.into(),
             fault: None,
             due: Some(now),
         });
@@ -70,8 +74,11 @@ impl LedgerService {
         if one.due.take().is_none() || one.is_over() {
             return;
         }
-        if self.entries.store.read(QUESTION, one.next, one.next, 1).is_err() {
-            one.fault = Some(one.verifier.damaged());
+        let next = one.order[0].start;
+        if next > self.entries.store.status().durable_last.0 {
+            one.due = Some(now + EVERY);
+        } else {
+            self.read_entries(next..next + 1, Purpose::Verification);
         }
     }
 
@@ -87,10 +94,12 @@ impl LedgerService {
         };
         one.fault = verified.err();
         if one.fault.is_none() {
-            one.next = one.next.next();
+            one.done += 1;
+            one.order[0].start += 1;
+            one.order.pop_front_if(|records| records.is_empty());
         }
         if !one.is_over() {
-            one.due = Some(now + Duration::from_millis(limits::LEDGER_VERIFY_EVERY_MS));
+            one.due = Some(now + EVERY);
         }
     }
 
@@ -106,8 +115,8 @@ impl LedgerService {
         Some(
             Record::default()
                 .with("state", state)
-                .with("records", one.next.0 - 1)
-                .with("of", one.last.0)
+                .with("records", one.done)
+                .with("of", one.total)
                 .with("blocks", ledger.applied().0)
                 .with("entries", ledger.length())
                 .with("checkpoints", one.verifier.checkpoints())

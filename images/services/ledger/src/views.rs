@@ -55,7 +55,7 @@ impl LedgerService {
         let entries = self.entries.store.status();
         let (waiting, under_way) = self.depth();
         let bft = self.bft().map(bft::BftNode::status);
-        let ledger = self.ledger();
+        let (replica, ledger) = (self.replica.as_ref(), self.ledger());
         let full = self.replica.as_ref().and_then(|replica| replica.full);
         let number = |of: fn(&bft::Status) -> u64| bft.as_ref().map(of);
         Record::default()
@@ -73,10 +73,10 @@ impl LedgerService {
             .with("low_watermark", number(|status| status.low.0))
             .with("high_watermark", number(|status| status.high.0))
             .with("entries", ledger.map(ledger::Ledger::length))
-            .with(
-                "stored",
-                self.replica.as_ref().map(|replica| Value::text(replica.history.durable())),
-            )
+            .with("stored", replica.map(|it| Value::text(it.history.durable())))
+            .with("missing_blocks", replica.map(super::Participant::missing_blocks))
+            .with("damaged_records", replica.map(|it| it.history.catalog.damaged().len() as u64))
+            .with("fetched_blocks", replica.map(|it| it.repair.fetched))
             .with("group", Value::text(self.keyring.group()))
             .with("head", ledger.map(|ledger| Value::text(ledger.head())))
             .with("waiting", (waiting + under_way) as u64)
@@ -90,6 +90,7 @@ impl LedgerService {
             )
             .with("disk_bytes_used", entries.body_bytes_used)
             .with("disk_bytes", entries.body_bytes)
+            .with("disk_bytes_free", self.free_bytes())
             .with("signed_bytes_used", signed.body_bytes_used)
             .with("signed_bytes", signed.body_bytes)
     }

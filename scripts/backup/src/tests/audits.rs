@@ -285,7 +285,7 @@ fn change_certificate(archived: &mut Archived, change: impl Fn(&mut QuorumCertif
     match archived {
         Archived::Decision { decision, .. } => change(Arc::make_mut(&mut decision.certificate)),
         Archived::Checkpoint(certificate) => change(Arc::make_mut(certificate)),
-        Archived::State { .. } => panic!("there is none"),
+        Archived::State { .. } | Archived::Void(_) => panic!("there is none"),
     }
 }
 
@@ -297,6 +297,31 @@ fn a_fetched_state_replaces_blocks() {
     let certificate = certify(PhaseState::Checkpoint, BLOCKS, Digest::of(&state));
     let audit = Image::with(&[Archived::State { certificate, state }]).audit();
     assert_eq!((audit.flaw, audit.chain.absent, audit.chain.head), (None, BLOCKS, ledger.head()));
+}
+
+#[test]
+fn blocks_that_were_fetched_later_are_proven_in_their_place() {
+    let (whole, ledger) = log(BLOCKS);
+    let result = |image: &Image| {
+        let Audit { flaw, chain, .. } = image.audit();
+        flaw.map_or(Ok((chain.head, chain.absent)), |flaw| Err(flaw.block.unwrap().0))
+    };
+    let Archived::Checkpoint(certificate) = whole[32].clone() else { panic!("no checkpoint") };
+    let state = [Archived::State { certificate, state: log(32).1.snapshot() }];
+    for (fetched, absent) in [(3..3, 29), (3..20, 12), (9..32, 29), (3..32, 0)] {
+        let image = Image::with(&[&whole[..3], &state, &whole[33..], &whole[fetched]].concat());
+        assert_eq!(result(&image), Ok((ledger.head(), absent)));
+    }
+    for (repair, expected) in [
+        (vec![whole[4].clone(), Archived::Void(5)], Ok((ledger.head(), 0))),
+        (vec![Archived::Void(5)], Err(5)),
+        (vec![log_with_other_entry(5), Archived::Void(5)], Err(5)),
+        (vec![Archived::Void(9)], Err(5)),
+    ] {
+        let mut image = Image::with(&[whole.clone(), repair].concat());
+        image.flip(image.look().records[4].payload.unwrap().0, 1);
+        assert_eq!(result(&image), expected);
+    }
 }
 
 /// There the superblock says how long the replicated log's part is, and the ledger's is behind it.

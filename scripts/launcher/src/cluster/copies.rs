@@ -1,5 +1,5 @@
 //! Which entries of the ledger exist on only one disk. A founder that has caught up by taking over a state
-//! lacks the entries before it, so ranges are compared, not lengths.
+//! lacks the entries before it for a while, so ranges are compared, not lengths.
 
 use std::fs::File;
 use std::ops::Range;

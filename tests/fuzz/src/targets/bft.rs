@@ -11,6 +11,14 @@ pub(super) fn run(bytes: &[u8]) {
         record.encode(&mut written);
         assert_eq!(written, bytes, "{record:?}");
     }
+    if let Ok(message) = ledger::Exchange::decode(&bytes) {
+        assert_eq!(message.encode(), bytes, "{message:?}");
+    }
+    if let Some(Ok(archived)) =
+        bytes.first().map(|kind| ledger::Archived::decode(*kind, &bytes.slice(1..)))
+    {
+        assert_eq!(archived.encode(), (bytes[0], bytes.slice(1..)), "{archived:?}");
+    }
     let Ok(message) = Message::decode(&bytes) else { return };
     match &message {
         Message::PrePrepare { batch, .. }

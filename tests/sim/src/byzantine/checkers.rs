@@ -93,9 +93,11 @@ impl Checkers {
             Record::Checkpoint { sequence: s, digest: d } => {
                 phase == PhaseState::Checkpoint && (*s, *d) == (sequence, digest)
             }
-            Record::Committed(_) | Record::Stable(_) | Record::Left(_) | Record::Entered(_) => {
-                false
-            }
+            Record::Voted { .. }
+            | Record::Committed(_)
+            | Record::Stable(_)
+            | Record::Left(_)
+            | Record::Entered(_) => false,
         };
         assert!(disk.iter().rev().any(is_recorded), "it is not on the disk: {subject:?}");
     }

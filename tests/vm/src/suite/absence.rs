@@ -15,8 +15,8 @@ const MISSED: u64 = 200;
 /// How long a node may take to catch up after its restart.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 
-/// The node installs a proven state, votes again, and serves the entries that it missed. It fetches these
-/// from the other nodes and accepts what enough of them agree on.
+/// The node installs a proven state, votes again, and serves the entries that it missed. In the end, all of
+/// them are on its disk.
 pub fn comes_back(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--nodes", "4"])?;
     let mut connection = cluster.redis(2)?;
@@ -42,8 +42,14 @@ pub fn comes_back(world: &mut World) -> Result<()> {
         let read: String = redis::cmd("LEDGER.GET").arg(position).query(&mut cluster.redis(4)?)?;
         ensure!(read == format!("entry {position}"), "{position} is '{read}'");
     }
-    let absent = verified(&cluster)?["absent"].as_u64().context("no number of absent blocks")?;
-    ensure!(absent > 60, "only {absent} blocks were not on its disk: it was not away for long");
+    let status = || cluster.json(4, "/v1/ledger");
+    wait::until("node 4 has everything", BACK_WITHIN, || {
+        Ok(status()?["stored"] == format!("1-{last}"))
+    })?;
+    let fetched = status()?["fetched_blocks"].as_u64().context("no number of fetched blocks")?;
+    ensure!(fetched > 60, "only {fetched} blocks were not on its disk: it was not away for long");
+    let report = verified(&cluster)?;
+    ensure!(report["state"] == "verified" && report["absent"] == 0, "{report}");
     // Without node 1, a quorum needs node 4.
     cluster.control("kill", 1)?;
     wait::retry("three of four append", BACK_WITHIN, || append(&mut cluster.redis(3)?, last + 1))

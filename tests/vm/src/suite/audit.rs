@@ -58,7 +58,7 @@ pub fn disks(world: &mut World) -> Result<()> {
     let is_one = newest.windows(2).all(|two| two[0] == two[1]);
     ensure!(newest.len() >= 3 && is_one, "the disks hold {heads:?}");
 
-    tamper(&cluster.disk(2))?;
+    tamper(&cluster.disk(2), TAMPERED)?;
     let found = verdict(&cluster, 2, 1)?;
     let is_named = found["proven"] == false && found["fault"]["block"] == TAMPERED;
     ensure!(is_named && found["blocks"] == TAMPERED - 1, "{found}");
@@ -90,13 +90,13 @@ pub(super) fn verdict(cluster: &Cluster, node: u16, status: i32) -> Result<Value
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Flips a bit in the block's record. The log contains only blocks so far.
-fn tamper(disk: &Path) -> Result<()> {
+/// Flips a bit in a block's record. Up to the first checkpoint, the log contains only blocks.
+pub(super) fn tamper(disk: &Path, block: u64) -> Result<()> {
     // The disk has its initial size, so the ledger is in its initial place.
     let [_, entries] = Region::of(sectors_of(disk)?).parts();
     let image =
         read_region(disk, &Anatomy::without_snapshots(entries.sectors())?, entries.first())?;
-    let (mut location, _) = image.records[TAMPERED as usize - 1].payload.context("it is empty")?;
+    let (mut location, _) = image.records[block as usize - 1].payload.context("it is empty")?;
     location.sector += entries.first();
     flip_bit(disk, location)
 }

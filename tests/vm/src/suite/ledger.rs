@@ -21,6 +21,10 @@ pub fn survives(world: &mut World) -> Result<()> {
     for node in NODES {
         let entry = format!("from node {node}");
         append(&cluster, node, &entry, &mut entries)?;
+        // Without a retry: it has been acknowledged.
+        NODES
+            .iter()
+            .try_for_each(|other| cluster.json(*other, &format!("/v1/ledger/{node}")).map(drop))?;
     }
     let posted = tcp::exchange(
         cluster.http_port(2),
@@ -28,7 +32,9 @@ pub fn survives(world: &mut World) -> Result<()> {
         "\"seq\":5",
     )?;
     ensure!(posted.contains("200 OK") && posted.contains("\"view\":0"), "{posted}");
-    entries.push("posted".into());
+    let empty = b"POST /v1/ledger HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    tcp::exchange(cluster.http_port(3), empty, "\"seq\":6")?;
+    entries.extend(["posted".into(), String::new()]);
     check(&cluster, &NODES, &entries)?;
 
     // Node 1 is the primary of view 0.
@@ -117,8 +123,6 @@ fn refusals(cluster: &Cluster) -> Result<()> {
     ensure!(status == 404 && text.contains("no entry"), "{status} {text}");
     let (status, text) = cluster.page(3, "/v1/ledger/x")?;
     ensure!(status == 400, "{status} {text}");
-    let empty = b"POST /v1/ledger HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-    tcp::exchange(cluster.http_port(3), empty, "400 Bad Request")?;
     let status = cluster.shell_json(2, "bft status")?;
     ensure!(status["quorum"] == 3 && status["bad_signatures"] == 0, "{status}");
     // Only the image of the test 'liars' contains Byzantine behaviours.

@@ -27,6 +27,7 @@ mod interop;
 mod invalid_requests;
 mod leases;
 mod ledger;
+mod ledger_disks;
 mod libraries;
 mod members;
 mod mesh;
@@ -202,6 +203,8 @@ pub const ALL: &[Test] = &[
     default("states-recalled", 120, damage::recalled),
     full("damaged-everywhere", 120, damage::nowhere),
     default("ledger", 120, ledger::survives),
+    full("ledger-damaged", 120, ledger_disks::damaged),
+    full("ledger-small", 120, ledger_disks::small),
     full("absence", 120, absence::comes_back),
     default("slow-disk", 90, failures::slow_disks),
     default("audit", 60, audit::disks),

@@ -8,7 +8,8 @@ use anyhow::{Result, ensure};
 use harness::{ELECTION_WITHIN, wait};
 use nix::sys::signal::{Signal, kill};
 
-use super::{World, require_guests};
+use super::rolling::LAST_RELEASED;
+use super::{World, require_file, require_guests};
 
 /// The founders are replaced one by one.
 pub fn founders(world: &mut World) -> Result<()> {
@@ -44,9 +45,11 @@ pub fn founders(world: &mut World) -> Result<()> {
     cluster.write(5, "x", "1")
 }
 
-/// A founder that took over a state has as many entries as the others, but is no copy of them.
+/// A founder that took over a state has as many entries as the others, but is no copy of them until it has
+/// fetched them. Release 0.2.0 never does.
 pub fn gaps(world: &mut World) -> Result<()> {
-    let cluster = world.boot(&[])?;
+    require_file(LAST_RELEASED, "the released image: scripts/peers/release 2348381")?;
+    let cluster = world.boot(&["--image", LAST_RELEASED])?;
     cluster.run(&["add"])?;
     cluster.control("kill", 3)?;
     (0..200).try_for_each(|_| cluster.append_retrying(1, "entry").map(drop))?;

@@ -17,7 +17,7 @@ use super::upgrade::{self, NODES};
 use super::{World, require_file, require_guests};
 
 const RELEASED: &str = "target/peers/coterie-7b64c7b";
-const LAST_RELEASED: &str = "target/peers/coterie-2348381";
+pub(super) const LAST_RELEASED: &str = "target/peers/coterie-2348381";
 const CURRENT: &str = "target/coterie-node";
 const COUNTER: &str = "upgrade:counter";
 

@@ -190,7 +190,7 @@ pub const LEDGER_REQUEST_MAX_BYTES: usize = 56 * 1024;
 /// Maximum number of requests that a gateway has in flight; further entries wait, and are sent together.
 pub const LEDGER_REQUESTS_IN_FLIGHT_MAX: usize = 4;
 
-/// Maximum number of pending entries of a node's clients; further ones are rejected.
+/// Maximum number of pending entries of a node's clients, and of waiting reads; further ones are rejected.
 pub const LEDGER_WAITING_MAX: usize = 512;
 
 /// Maximum number of requests in flight that clients of a node have signed themselves.
@@ -200,9 +200,14 @@ pub const LEDGER_SIGNED_IN_FLIGHT_MAX: usize = 8;
 /// later are rejected.
 pub const LEDGER_CLIENTS_MAX: usize = 1024;
 
-/// Maximum number of entries that a node fetches from others at once; further client requests for such
-/// entries are rejected.
-pub const LEDGER_SOUGHT_MAX: usize = 16;
+/// Maximum number of blocks that a node fetches from another at once …
+pub const LEDGER_FETCH_MAX_BLOCKS: u8 = 32;
+
+/// … and their total size; a single larger block is sent alone.
+pub const LEDGER_FETCH_MAX_BYTES: usize = 64 * 1024;
+
+/// How long a read waits for an entry that the node does not have yet.
+pub const LEDGER_READ_WITHIN_MS: u64 = 2_000;
 
 /// Interval at which `bft verify` reads and verifies the records of the ledger.
 pub const LEDGER_VERIFY_EVERY_MS: u64 = 5;

@@ -17,6 +17,9 @@ fn a_full_disk_refuses_entries_and_keeps_what_it_has() {
     };
     assert!(refusal.starts_with("MISCONF"), "{refusal}");
     assert!(appended > 5);
+    let warnings =
+        Vec::from_iter(world.notes.iter().filter(|it| it.starts_with("1: the ledger is")));
+    assert!(warnings.len() == 4 && warnings[0].contains("75 % full"), "{warnings:?}");
     for node in 1..=4 {
         assert_eq!(world.of(node).reason(), None);
         let last = appended.cast_unsigned();
@@ -24,8 +27,7 @@ fn a_full_disk_refuses_entries_and_keeps_what_it_has() {
     }
     // Nothing is lost when all machines lose power, and the ledger is still full after that.
     let length = world.length(1);
-    (1..=4).for_each(|node| world.crash(node));
-    (1..=4).for_each(|node| world.start(node, false));
+    world.restart_all();
     world.run(1_000);
     for at in [1, length / 2, length] {
         for node in 1..=4 {
@@ -76,8 +78,7 @@ fn a_ledger_beyond_its_limit_still_serves_what_it_has() {
             };
             assert!(String::from_utf8_lossy(&text).contains("LEDGER is full"));
         }
-        (1..=4).for_each(|node| world.crash(node));
-        (1..=4).for_each(|node| world.start(node, false));
+        world.restart_all();
         world.run(1_000);
     }
 }
@@ -103,8 +104,7 @@ fn what_is_settled_is_given_up_and_every_entry_stays() {
             firsts.insert(node, status.first_index);
         }
         if round % 3 == 2 {
-            (1..=4).for_each(|node| world.crash(node));
-            (1..=4).for_each(|node| world.start(node, false));
+            world.restart_all();
         } else {
             let node = 1 + round % 4;
             world.crash(node);
@@ -119,6 +119,47 @@ fn what_is_settled_is_given_up_and_every_entry_stays() {
         for node in 1..=4 {
             assert_eq!(world.answer(node, Command::Get(at)), Reply::Bulk(entry(at)));
             assert_eq!(world.proof(node, at)["seq"], at);
+        }
+    }
+}
+
+/// The signature log of a small disk cannot hold a window of batches. Writers wait, also across power
+/// failures and a change of the primary, and the entry log fills up.
+#[test]
+fn a_small_signature_log_only_slows_writers_down() {
+    for (mib, writers) in [(16, 1), (16, 16), (32, 16)] {
+        let mut world = World::with_disks(mib, mib * 2048);
+        let entry = "x".repeat(30_000);
+        for round in 0.. {
+            let asked = Vec::from_iter((0..writers).map(|at| world.append(2 + at % 3, &entry)));
+            if round % 30 == 2 {
+                world.run(4);
+                world.restart_all();
+                world.crash(1);
+                world.run(3_000);
+                world.start(1, false);
+                world.run(1_000);
+                continue;
+            }
+            let began = world.now;
+            while !asked.iter().all(|it| world.replies.contains_key(it)) {
+                assert!(
+                    world.now.since(began).as_millis() < 1_000,
+                    "{mib} {round}: {:?}",
+                    world.notes
+                );
+                world.run(1);
+            }
+            asked.iter().for_each(|it| _ = position(&world.replies[it]));
+            if world.of(2).free_bytes() < u64::from(writers + 1) * 31_000 {
+                break;
+            }
+        }
+        world.run(1_000);
+        assert!(world.length(1) * 30_000 > (mib << 20) * 3 / 32, "{}", world.length(1));
+        for node in 1..=4 {
+            assert_eq!((world.replica(node).full, world.length(node)), (None, world.length(1)));
+            assert_eq!(world.replica(node).damage, Damage::None);
         }
     }
 }

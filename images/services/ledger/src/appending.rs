@@ -1,0 +1,141 @@
+//! Dispatches the commands of clients, and accepts their entries.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::Instant;
+use crypto::Digest;
+use ledger::{AppendError, Author, Decision, SignedEntry, Unfit};
+use log::Level;
+use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
+
+use super::command::Command;
+use super::reading::{Claim, Query};
+use super::{LedgerService, ROOM_MIN_SHARE, ROOM_PER_MEMBER_BYTES};
+
+/// A warning is logged when the ledger reaches each of these shares of its space.
+const WARNING_PERCENTS: [u64; 4] = [75, 90, 95, 100];
+
+pub(super) const NOT_READY: Response =
+    Response::error(ErrorCode::Unavailable, "this node is still reading its disk");
+pub(super) const FULL: Response = Response::error(
+    ErrorCode::Full,
+    "LEDGER is full: the entry was not appended; existing entries can still be read",
+);
+const BUSY: Response = Response::error(
+    ErrorCode::Busy,
+    "too many entries are waiting: the entry was not appended; try again",
+);
+
+/// A client whose entry is in progress.
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) id: RequestId,
+    /// What it has signed. Another entry with the same sequence number may win.
+    pub(super) claim: Option<Box<Claim>>,
+}
+
+impl LedgerService {
+    /// Executes a command from a client of this node.
+    pub(super) fn execute_command(&mut self, id: RequestId, command: Command, now: Instant) {
+        let response = match command {
+            Command::Show(view) => Some(self.show_view(view)),
+            Command::Verify { is_anew } => Some(self.verify(is_anew, now)),
+            #[cfg(feature = "adversary")]
+            Command::Behaviour(behaviour) => Some(self.set_behaviour(behaviour, now)),
+            _ if self.reason.is_some() => Some(self.absence()),
+            Command::Append(entry) => match (self.lacks_room(), &mut self.replica) {
+                (_, None) => Some(NOT_READY),
+                (true, _) => Some(FULL),
+                (false, Some(it)) => {
+                    it.gateway.append(Writer { id, claim: None }, entry).err().map(refusal)
+                }
+            },
+            Command::AppendSigned(signed) => self.append_signed(id, *signed, now),
+            Command::Get(position) | Command::Proof(position) => {
+                let with_proof = matches!(command, Command::Proof(_));
+                return self.read(id, Query::Entry { position, with_proof }, now);
+            }
+        };
+        if let Some(response) = response {
+            self.outputs.push_back(Effect::Respond(id, response));
+        }
+    }
+
+    fn absence(&self) -> Response {
+        let reason = self.reason.as_deref().unwrap_or("unknown");
+        let text = format!("this node takes no part in the ledger: {reason}");
+        Response::Error(ServiceError::of(ErrorCode::Invalid, text))
+    }
+
+    /// Returns a response only if the entry is refused. A repetition is answered even by a full ledger.
+    fn append_signed(
+        &mut self,
+        id: RequestId,
+        signed: SignedEntry,
+        now: Instant,
+    ) -> Option<Response> {
+        let is_full = self.lacks_room();
+        let Some(replica) = &mut self.replica else { return Some(NOT_READY) };
+        let (author, serial) = (Author::Client(signed.client), signed.sequence);
+        if is_full && replica.ledger.judge(author, serial).is_ok() {
+            return Some(FULL);
+        }
+        let claim = Box::new(Claim { author, serial, entry: Digest::of(&signed.entry) });
+        let writer = Writer { id, claim: Some(claim.clone()) };
+        match replica.gateway.submit(writer, signed, &replica.ledger).err()? {
+            AppendError::Unfit(Unfit::Stale(_)) => self.read(id, Query::Receipt(claim), now),
+            error => return Some(refusal(error)),
+        }
+        None
+    }
+
+    /// The space for new entries, in bytes. The rest is reserved for those that nodes have in flight.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let share = self.entries.store.status().body_bytes / ROOM_MIN_SHARE;
+        self.entries
+            .room()
+            .saturating_sub(share.min(self.keyring.size() as u64 * ROOM_PER_MEMBER_BYTES))
+    }
+
+    /// Whether new entries are refused.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.replica.as_ref().is_none_or(|replica| replica.full.is_some()) || self.free_bytes() == 0
+    }
+
+    pub(super) fn warn_of_space(&mut self) {
+        let used = self.entries.store.status().body_bytes_used;
+        let percent = 100 * used / (used + self.free_bytes()).max(1);
+        let reached = WARNING_PERCENTS.partition_point(|it| *it <= percent);
+        if reached > self.warnings {
+            self.warnings = reached;
+            let advice = "to continue it, restore a backup on larger disks";
+            self.log(Level::Warn, format!("the ledger is {percent} % full; {advice}"));
+        }
+    }
+}
+
+/// The reply to an append.
+pub(super) fn receipt(position: u64, head: Digest, decision: &Decision) -> Response {
+    let values = Vec::from([
+        Response::Integer(position.cast_signed()),
+        Response::Data(format!("{head}").into()),
+        Response::Integer(decision.certificate.view.0.cast_signed()),
+    ]);
+    let response = Response::Fields { names: &["seq", "digest", "view"], values };
+    Response::Traced(telemetry::decision(decision.number()), response.into())
+}
+
+pub(super) fn refusal(error: AppendError) -> Response {
+    let code = match error {
+        AppendError::Busy => return BUSY,
+        AppendError::Unfit(Unfit::Stale(_)) => ErrorCode::Repeated,
+        AppendError::UnderWay => ErrorCode::Busy,
+        AppendError::TooLarge => ErrorCode::TooLarge,
+        AppendError::Key(_)
+        | AppendError::Signature
+        | AppendError::Unfit(Unfit::TooManyClients) => ErrorCode::Invalid,
+    };
+    Response::Error(ServiceError::of(code, error))
+}

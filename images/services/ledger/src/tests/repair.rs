@@ -1,0 +1,191 @@
+//! Disks that lack blocks, because their node was away or they are damaged.
+
+use ledger::Decision;
+
+use super::*;
+
+fn entry(position: u64) -> Bytes {
+    format!("<entry {position}>").into()
+}
+
+impl World {
+    fn append_up_to(&mut self, last: u64) {
+        for at in self.length(1) + 1..=last {
+            assert_eq!(position(&self.answer(1, Command::Append(entry(at)))), at.cast_signed());
+        }
+        self.run(300);
+    }
+
+    fn damage(&mut self, node: u16, bytes: &[u8]) -> usize {
+        self.disks[usize::from(node) - 1].corrupt(Region::of(SECTORS).entries, bytes)
+    }
+
+    /// Runs until all nodes have all of so many entries. Then each must serve and prove them alone.
+    fn expect_complete(&mut self, length: u64) {
+        let is_complete = |world: &World, node| {
+            world.of(node).replica.as_ref().is_some_and(|it| {
+                it.history.durable() == format!("1-{length}")
+                    && it.history.catalog.damaged().is_empty()
+                    && it.missing_blocks() == 0
+            })
+        };
+        let began = self.now;
+        while let Some(node) = (1..=4).find(|node| !is_complete(self, *node)) {
+            let is_late = self.now.since(began).as_millis() > 20_000;
+            assert!(!is_late, "{:?} {:#?}", self.of(node).show_status(), self.notes);
+            self.run(20);
+        }
+        self.run(50);
+        (1..=4).for_each(|node| self.crash(node));
+        for node in 1..=4 {
+            self.start(node, false);
+            while self.of(node).replica.is_none() {
+                self.run(1);
+            }
+            assert!(is_complete(self, node), "{:?}", self.of(node).show_status());
+            self.ask(node, Command::Verify { is_anew: true });
+            for at in 1..=length {
+                assert_eq!(self.answer(node, Command::Get(at)), Reply::Bulk(entry(at)));
+            }
+            self.run(100 + 8 * length);
+            let shown = format!("{:?}", self.of(node).show_verification());
+            let head = self.replica(node).ledger.head().to_string();
+            assert!(shown.contains("verified") && shown.contains(&head), "{shown}");
+            self.crash(node);
+        }
+        self.restart_all();
+        self.run(1_000);
+    }
+}
+
+/// A ledger of 111 entries. Node 4 was down for all but the first, and has just installed a state.
+fn left_behind() -> World {
+    let mut world = World::new(3);
+    world.append_up_to(1);
+    world.crash(4);
+    world.append_up_to(111);
+    world.start(4, false);
+    while world.length(4) < 96 {
+        world.run(1);
+    }
+    assert!(world.replica(4).history.find(50).is_none(), "it was away");
+    world
+}
+
+#[test]
+fn a_node_that_was_away_ends_up_with_everything() {
+    let mut world = left_behind();
+    world.run(40);
+    assert!((20..90).contains(&world.replica(4).missing_blocks()), "it is under way");
+    world.crash(4);
+    world.start(4, false);
+    world.run(50);
+    assert_eq!(world.proof(4, 90), world.proof(1, 90));
+    world.expect_complete(111);
+    assert_eq!(world.of(4).ledger(), world.of(1).ledger());
+    assert_eq!(position(&world.answer(4, Command::Append("back".into()))), 112);
+}
+
+#[test]
+fn one_copy_is_enough_and_none_is_reported() {
+    let mut world = left_behind();
+    (1..=3).for_each(|node| world.crash(node));
+    assert!(format!("{:?}", world.answer(4, Command::Get(70))).contains("TRYAGAIN"));
+    assert!(world.replica(4).missing_blocks() > 60);
+    world.start(2, false);
+    assert_eq!(world.answer(4, Command::Get(70)), Reply::Bulk(entry(70)));
+}
+
+/// A peer sends a batch under the certificate of another, and with a certificate that nobody has signed.
+#[test]
+fn a_forged_block_is_not_believed() {
+    let mut world = World::new(4);
+    world.append_up_to(3);
+    let genuine = world.replica(1).bft.log().certificate(Sequence(2)).unwrap().clone();
+    let request = ledger::Request {
+        author: Author::Gateway(id(1)),
+        serial: 9,
+        entries: vec!["forged".into()],
+    };
+    let batch =
+        bft::Batch::new(vec![request.seal(&SigningKey::take(&mut [1; 32]), &world.of(1).keyring)]);
+    let altered = bft::QuorumCertificate { digest: batch.digest(), ..(*genuine).clone() };
+    (1..=3).for_each(|node| world.crash(node));
+    assert_eq!(world.damage(4, &entry(2)), 1);
+    for certificate in [genuine, altered.into()] {
+        let bad = |world: &World| world.replica(4).bft.status().counters.bad_signatures;
+        let (asked, before) = (world.ask(4, Command::Get(2)), bad(&world));
+        let blocks = vec![Decision { batch: batch.clone(), certificate }.encode()];
+        for _ in 0..30 {
+            world.wires.push_back((
+                1,
+                4,
+                Exchange::Blocks { first: 2, blocks: blocks.clone() }.encode(),
+            ));
+            world.run(100);
+        }
+        assert!(matches!(world.replies[&asked], Reply::Error(_)) && bad(&world) > before);
+    }
+    assert_eq!(world.replica(4).history.durable(), "1-1 3-3");
+    (1..=3).for_each(|node| world.start(node, false));
+    world.expect_complete(3);
+}
+
+#[test]
+fn a_peer_gets_a_limited_number_of_answers() {
+    let mut world = World::new(5);
+    world.append_up_to(2);
+    for message in [
+        Exchange::AskEntry { number: 1, position: 2, with_proof: true },
+        Exchange::AskBlocks { first: 1, count: 255 },
+        Exchange::AskBlocks { first: u64::MAX, count: 0 },
+    ] {
+        world.sent.clear();
+        world.wires.extend(vec![(3, 1, message.encode()); 500]);
+        world.run(150);
+        let answered = world.sent[&(1, 3)];
+        assert!(answered.abs_diff(limits::BFT_ANSWERS_MAX.into()) <= 5, "{answered}");
+    }
+}
+
+#[test]
+fn damage_is_found_and_repaired_without_a_read() {
+    let mut world = World::new(6);
+    world.append_up_to(10);
+    assert_eq!(world.damage(2, &entry(4)), 1);
+    assert!(world.disks[2].corrupt(Region::of(SECTORS).signed, &entry(4)) > 0);
+    world.run(31_000);
+    assert_eq!(world.replica(2).repair.fetched, 1);
+    world.expect_complete(10);
+    assert_eq!(world.replica(3).damage, Damage::None);
+}
+
+/// Blocks, checkpoints and states rot on all disks, twice, but each block stays intact on one. The power also
+/// fails during the repair. `ROT_SEEDS` sets the number of runs.
+#[test]
+fn bit_rot_on_all_disks_loses_nothing() {
+    for seed in 0..std::env::var("ROT_SEEDS").map_or(6, |it| it.parse().unwrap()) {
+        println!("seed {seed}");
+        let (mut world, mut prng, mut length) = (World::new(seed), Prng::new(!seed), 0);
+        for _ in 0..2 {
+            length += prng.between(1, 70);
+            world.append_up_to(length);
+            let rarity = prng.between(2, 40);
+            for at in 1..=length {
+                let intact = prng.between(1, 4) as u16;
+                for node in (1..=4).filter(|node| *node != intact && prng.chance(1, rarity)) {
+                    world.damage(node, &entry(at));
+                }
+            }
+            for state in world.replica(1).copies.clone().values() {
+                world.damage(prng.between(1, 4) as u16, &Digest::of(state).0);
+            }
+            world.restart_all();
+            world.run(prng.between(1, 400));
+            let node = prng.between(1, 4) as u16;
+            world.crash(node);
+            world.start(node, false);
+            world.expect_complete(length);
+        }
+    }
+}
