@@ -45,7 +45,8 @@ const STEPS: [&str; 15] = [
 ];
 
 const CONDITIONS: &str = "expected a condition: a leader, no leader, NODE is ROLE, NODE is in term NUMBER, \
-    NODE voted for NODE, NODE stores WORD, NODE commits WORD, CLIENT gets REPLY, CLIENT waits, or not CONDITION";
+    NODE voted for NODE, NODE stores WORD, NODE commits WORD, CLIENT gets REPLY, CLIENT waits, \
+    or not CONDITION";
 
 impl FromStr for Scenario {
     type Err = Error;

@@ -24,7 +24,8 @@ const CHAR: usize = 7;
 
 const DEFINITIONS: &str = "<style>text{font:11px sans-serif;fill:#222}\
     .bold{font-weight:bold}.time{fill:#666;text-anchor:end}.end{text-anchor:end}.note{fill:#fff3c4}\
-    .sent{stroke:#8a97a8;marker-end:url(#head)}.lost{stroke:#c62828;stroke-dasharray:3;marker-end:url(#cross)}\
+    .sent{stroke:#8a97a8;marker-end:url(#head)}\
+    .lost{stroke:#c62828;stroke-dasharray:3;marker-end:url(#cross)}\
     .off{fill:#eee}.starting{fill:#bbb}.paused{fill:#cc79a7}\
     .follower{fill:#9fd0ee}.candidate{fill:#e69f00}.leader{fill:#009e73}</style>\n\
     <marker id='head' orient='auto' overflow='visible'><path d='M0 0L-8 -3V3Z' fill='#567'/></marker>\n\

@@ -229,6 +229,8 @@ impl World {
         self.costs.wake_ups +=
             u64::from(std::mem::replace(&mut self.machine_mut(id).woken_at, now) != now);
         self.read_wall_clock(id);
+        // A new role is shown before the messages that it causes.
+        self.note_role(id);
         let local = self.machine(id).local(now);
         let (mut has_answered, mut stopped, mut outputs) = (false, None, 0);
         while let Some(output) = self.node_mut(id).and_then(|node| node.poll_output(local)) {

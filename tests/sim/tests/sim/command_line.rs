@@ -46,7 +46,7 @@ fn the_printed_command_finds_a_planted_bug_again() {
 fn the_printed_command_repeats_a_scenario() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("it's mine.txt");
-    std::fs::write(&file, "wait until a leader\nexpect 1 is leader").unwrap();
+    std::fs::write(&file, "elect 1\ncrash 1\nwait until a leader\nexpect 2 is leader").unwrap();
     fails_again(&format!("sim {file:?} --seeds 5..50"));
 }
 
@@ -66,7 +66,7 @@ fn traces_and_diagrams_have_messages_roles_and_faults() {
             ["node 1 -x node 3: Vote", "1→2 Vote", ">heal<"],
         ),
         ("--seed 3 --profile partitions", ["node 1 -> node 2: ", " Append of term", ">partition "]),
-        ("--seed 3 --byzantine", ["node 1 -> node 2: ", ">primary, view 0<", " is Byzantine"]),
+        ("--seed 1 --byzantine", ["node 1 -> node 2: ", ">primary, view 0<", " is Byzantine"]),
     ] {
         let (status, text, errors) =
             shell(&format!("sim {arguments} --trace --diagram $TMP/a.svg && cat $TMP/a.svg"));

@@ -46,7 +46,7 @@ fn each_lesson_fails_without_its_rule() {
 fn the_other_steps() {
     let text = "\u{feff}clients 2 # with a BOM and CRLF; wait until a leader; wait until 1s; \
         a asks follower INCR count; wait until a gets 1; crash all; expect 2 is off; start all; \
-        a asks 1 MGET count none; wait until a gets 1 nil; partition leader; wait until no leader; heal; \
+        a asks 1 MGET count none; wait until a gets 1 nil; partition 1 | 2; wait until no leader; heal; \
         wait 2s; a asks 1 NONSENSE; wait until a gets ERR; \
         delay follower to leader by 40ms; a asks follower INCR count; wait 39ms; expect a waits; \
         wait until a gets 2; pause follower; drop append";
