@@ -84,8 +84,8 @@ impl BftNode {
         } else {
             self.decide(proof.clone(), Some(batch.clone()));
         }
-        let executed = proof.sequence..=self.executed;
-        if matches!(&self.transfer, Transfer::State { certificate, .. } if executed.contains(&certificate.sequence))
+        if let Transfer::State { certificate, .. } = &self.transfer
+            && (proof.sequence..=self.executed).contains(&certificate.sequence)
         {
             self.transfer = Transfer::Idle;
         }
