@@ -272,19 +272,17 @@ fn verify_log(
 
 /// Finds out which record has which block.
 fn catalog(log: &mut Log<'_>) -> anyhow::Result<Catalog> {
-    let (mut catalog, mut next, last) =
-        (Catalog::default(), log.found.first_index, log.found.last_index);
-    while next <= last {
-        let records = log.read(next, last)?;
-        // There are none if the first is damaged.
-        for at in 0..records.len().max(1) {
-            match records.get(at).and_then(|it| Archived::decode(it.kind, &it.payload).ok()) {
-                Some(archived) => catalog.add(next.0, &archived),
-                None => _ = catalog.lose(next.0),
-            }
-            next = next.next();
+    let (mut catalog, mut next) = (Catalog::default(), log.found.first_index.0);
+    // The records that are skipped are damaged or malformed.
+    log.visit(|record| {
+        if let Ok(archived) = Archived::decode(record.kind, &record.payload) {
+            (next..record.index.0).for_each(|skipped| _ = catalog.lose(skipped));
+            catalog.add(record.index.0, &archived);
+            next = record.index.0 + 1;
         }
-    }
+        Ok(())
+    })?;
+    (next..=log.found.last_index.0).for_each(|skipped| _ = catalog.lose(skipped));
     Ok(catalog)
 }
 

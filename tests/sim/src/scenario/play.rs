@@ -74,7 +74,7 @@ impl Player<'_> {
                 self.drop(kind, &self.find_all(from)?, &self.find_all(to)?)
             }
             Step::Heal => {
-                self.world.network().heal();
+                self.world.mend();
                 self.world.script.dropped.clear();
             }
             Step::Ask { client, node, words } => self.ask(client, self.find(*node)?, words)?,
@@ -138,7 +138,7 @@ impl Player<'_> {
         let mut groups = groups.iter().map(|it| self.find_all(it)).collect::<Result<Vec<_>>>()?;
         let named: BTreeSet<NodeId> = groups.iter().flatten().copied().collect();
         groups.push(self.world.ids().filter(|id| !named.contains(id)).collect());
-        self.world.network().heal();
+        self.world.mend();
         for from in self.world.ids() {
             let is_apart =
                 |to: &NodeId| !groups.iter().any(|it| it.contains(&from) && it.contains(to));
