@@ -141,12 +141,12 @@ impl Tail {
         LogIndex(end.0 - in_sector.max(1)).max(first)
     }
 
-    /// The end of the log after these headers.
-    pub(crate) fn of_headers(headers: &[Header]) -> Tail {
-        let last = headers.last().expect("the last header is available");
-        let Header { checksum, position, term, .. } = *last;
-        let mut tail = Tail::of_empty(Anchor { checksum, position, term });
-        let next = header_offset(last.index.next());
+    /// The log before `end`, after these headers. If the last is lost, it is the one that `durable` names.
+    pub(crate) fn of_headers(headers: &[Header], end: LogIndex, durable: Anchor) -> Tail {
+        let last = headers.last().filter(|header| header.index.next() == end);
+        let anchor = |&Header { checksum, position, term, .. }| Anchor { checksum, position, term };
+        let mut tail = Tail::of_empty(last.map_or(durable, anchor));
+        let next = header_offset(end);
         for header in headers.iter().filter(|_| next > 0) {
             let offset = header_offset(header.index);
             tail.sector[offset..offset + HEADER_BYTES].copy_from_slice(&{ *header }.encode());

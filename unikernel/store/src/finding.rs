@@ -8,6 +8,9 @@
 //!
 //! A damaged slot is repaired, together with its whole sector. The last sector is left alone, because the
 //! next batch rewrites it.
+//!
+//! In a store without snapshots, a header that is lost with its copy is left out, and so are the unreadable
+//! slots before it. Its records are never replaced, so the readable slot before those can be trusted.
 
 use alloc::collections::BTreeSet;
 use alloc::vec;
@@ -64,6 +67,7 @@ pub(crate) struct Finding {
     headers: Vec<Option<Header>>,
     /// Headers that were read from copies.
     copied: BTreeSet<LogIndex>,
+    lost: BTreeSet<LogIndex>,
     step: Step,
     /// Set after something was not found and everything is read again, because a disk may occasionally return
     /// wrong data.
@@ -73,7 +77,7 @@ pub(crate) struct Finding {
 /// The result.
 #[derive(Debug)]
 pub(crate) struct Found {
-    /// The requested headers.
+    /// The requested headers, except for lost ones.
     pub(crate) headers: Vec<Header>,
     /// Sectors that must be rewritten.
     pub(crate) mends: Vec<Transfer>,
@@ -93,6 +97,7 @@ impl Finding {
             start,
             headers: Vec::new(),
             copied: BTreeSet::new(),
+            lost: BTreeSet::new(),
             step: Step::Slots(slots(layout, start, to)),
             is_second_look: false,
         }
@@ -190,16 +195,19 @@ impl Finding {
         let reach = LogIndex(self.start.0 + self.headers.len() as u64 - 1);
         // The name of the next header, from one that is identified itself, or from one that is not.
         let mut named = (reach == self.log.last).then_some((self.log.last_name, true));
+        let mut is_past_loss = false;
         for index in (self.start.0..=reach.0).rev().map(LogIndex) {
             let header = self.headers[(index.0 - self.start.0) as usize];
             let is_it =
                 |header: &Header| named.is_none_or(|(name, _)| name.checksum == header.checksum);
             if let Some(header) = header.filter(is_it) {
                 let (checksum, position) = (header.previous_checksum, header.previous_position);
-                named = Some((Name { checksum, position }, named.is_some()));
+                named = Some((Name { checksum, position }, named.is_some() || is_past_loss));
                 continue;
             }
             match named {
+                _ if self.lost.contains(&index) => (named, is_past_loss) = (None, true),
+                None if is_past_loss => {}
                 Some((name, true)) => return Next::Copy(index, name),
                 Some((_, false)) => return Next::More,
                 None if index <= self.to => return Next::More,
@@ -211,8 +219,12 @@ impl Finding {
 
     /// The header is lost, unless the disk returned wrong data.
     fn lose(&mut self, index: LogIndex) -> Option<Result<Found, LogIndex>> {
-        if self.is_second_look {
+        if self.is_second_look && self.layout.has_snapshots() {
             return Some(Err(index));
+        } else if self.is_second_look {
+            self.lost.insert(index);
+            self.put(index, None);
+            return self.go_on();
         }
         *self = Finding {
             is_second_look: true,

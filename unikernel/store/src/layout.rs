@@ -66,6 +66,9 @@ pub struct Config {
     pub has_snapshots: bool,
     /// Partitions of the disk that belong to others. They are added to the partition table when the store
     /// creates one, on an empty disk or one of format 3; afterwards the table on the disk counts.
+    ///
+    /// For a store without snapshots, which is then never compacted: later partitions that extend it, counted
+    /// from its own first sector.
     pub others: Vec<Partition>,
 }
 
@@ -168,6 +171,14 @@ impl Layout {
         let is_sound = has_heads && end <= partition.end() && bodies.sectors <= BODY_SECTORS_MAX;
         let snapshots = [one, other];
         is_sound.then_some(Layout { partition, headers, snapshots, bodies, head_sectors })
+    }
+
+    /// The same with rings that so many stripes have lengthened.
+    pub(crate) fn extended(mut self, stripes: u64) -> Layout {
+        let [headers, bodies] = crate::extensions::SHARES.map(|share| share * stripes);
+        self.headers.sectors += headers;
+        self.bodies.sectors = (self.bodies.sectors + bodies).min(BODY_SECTORS_MAX);
+        self
     }
 
     /// Headers, both snapshot areas, and bodies.

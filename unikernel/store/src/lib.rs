@@ -120,6 +120,7 @@ pub mod anatomy;
 mod batch;
 mod bodies;
 mod error;
+mod extensions;
 mod finding;
 mod hard_state;
 mod header;

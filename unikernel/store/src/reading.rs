@@ -224,7 +224,12 @@ impl Reader {
     ) -> Result<(), Failure> {
         let headers = choose(&question, headers, layout);
         let damage = || Failure::Damaged(header_damage(layout, question.from));
-        let first = headers.first().ok_or_else(damage)?;
+        let Some(first) = headers.first() else {
+            self.counts.damaged += 1;
+            self.outputs.push_back(Output::Damaged(header_damage(layout, question.from)));
+            self.outputs.push_back(in_vain(Question { from: question.from.next(), ..question }));
+            return Ok(());
+        };
         if let Purpose::Repair(record) = &question.purpose
             && !is_of(record, first)
         {
@@ -344,7 +349,8 @@ fn choose(question: &Question, headers: Vec<Header>, layout: Layout) -> Vec<Head
         let first = chosen.first().unwrap_or(&header).position;
         let end = layout.bodies().distance(first, header.position) + header.body_bytes();
         let is_too_much = bytes > question.max_bytes || end > bytes as u64 + GAPS_MAX_BYTES;
-        if is_too_much && !chosen.is_empty() {
+        let is_next = header.index.0 == question.from.0 + chosen.len() as u64;
+        if !is_next || is_too_much && !chosen.is_empty() {
             break;
         }
         chosen.push(header);

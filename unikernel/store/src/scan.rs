@@ -5,7 +5,7 @@
 //! instead, and so on towards the front, until a slot contains the expected header again. The first header
 //! must refer to the front in the marker.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use base::{LogIndex, Term, limits};
@@ -59,6 +59,8 @@ pub(crate) struct Scan {
     /// The highest batch number in any header.
     pub(crate) batch_max: u64,
     pub(crate) repaired: BTreeMap<LogIndex, Header>,
+    /// Headers that are lost with their copies. The chain goes on at the next readable slot before each.
+    lost: BTreeSet<LogIndex>,
 }
 
 impl Scan {
@@ -74,6 +76,7 @@ impl Scan {
             ends: Ends::default(),
             batch_max: batch_max.max(mark.durable_batch),
             repaired: BTreeMap::new(),
+            lost: BTreeSet::new(),
         }
     }
 
@@ -116,6 +119,15 @@ impl Scan {
         repaired.unwrap_or_else(|| self.slot_at(index).checksum)
     }
 
+    fn lacks(&self, index: LogIndex, checksum: u32) -> bool {
+        self.checksum_at(index) != checksum && !self.lost.contains(&index)
+    }
+
+    /// Goes on without a header.
+    pub(crate) fn give_up(&mut self, index: LogIndex) {
+        self.lost.insert(index);
+    }
+
     /// The next copy that is needed: that of the last header, if its slot does not contain it; otherwise the
     /// one that a restored header or the last break refers to. `None` when the chain is complete.
     pub(crate) fn wanted(&mut self) -> Option<Wanted> {
@@ -123,7 +135,7 @@ impl Scan {
         if mark.is_empty() {
             return None;
         }
-        if self.checksum_at(mark.durable_last) != mark.last_checksum {
+        if self.lacks(mark.durable_last, mark.last_checksum) {
             return Some(Wanted {
                 index: mark.durable_last,
                 position: mark.last_position,
@@ -133,7 +145,7 @@ impl Scan {
         // The first of the last run of restored headers, if its predecessor does not match.
         let broken = self.repaired.iter().rev().find(|(index, header)| {
             let before = LogIndex(index.0 - 1);
-            before >= mark.first && self.checksum_at(before) != header.previous_checksum
+            before >= mark.first && self.lacks(before, header.previous_checksum)
         });
         if let Some((index, header)) = broken {
             return Some(Wanted {
@@ -147,7 +159,7 @@ impl Scan {
             // A slot that was restored itself does not matter any more.
             let is_of_chain = !self.repaired.contains_key(&index);
             let checksum = self.slot_at(index).previous_checksum;
-            if is_of_chain && self.checksum_at(before) != checksum {
+            if is_of_chain && self.lacks(before, checksum) {
                 return Some(Wanted { index: before, position, checksum });
             }
         }
@@ -177,6 +189,8 @@ impl Scan {
         let front = self.mark.front_checksum;
         match self.ends.first {
             Some(header) => header.previous_checksum == front,
+            // Without it, only a log that was never compacted knows where its bodies begin.
+            None if !self.lost.is_empty() => self.mark.first == LogIndex(1),
             None => self.mark.is_empty() && self.mark.last_checksum == front,
         }
     }

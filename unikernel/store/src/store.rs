@@ -50,6 +50,7 @@ impl Store {
     pub fn new(config: Config, pool: Pool) -> Result<Store, ConfigError> {
         let empty = Volume::of_empty_disk(&config)?;
         let mut io = Io::new(pool);
+        io.extensions = crate::extensions::Extensions::of(&config, empty.layout());
         let recovery = Recovery::start(empty, &config, &mut io);
         Ok(Store {
             config,

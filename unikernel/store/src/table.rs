@@ -37,7 +37,7 @@ impl Kind {
     pub const LOG: Kind = Kind(1);
     /// The ledger's record of this node's signatures: a [`crate::Store`] without snapshots, in format 3.
     pub const SIGNED: Kind = Kind(2);
-    /// The entries of the ledger: a store of the same type.
+    /// The entries of the ledger: a store of the same type. Further partitions of this kind extend the first.
     pub const ENTRIES: Kind = Kind(3);
     /// The images of containers.
     pub const IMAGES: Kind = Kind(4);
@@ -104,6 +104,11 @@ impl Table {
     /// The partition of this kind.
     pub fn partition(&self, kind: Kind) -> Option<Partition> {
         self.partitions.iter().find(|partition| partition.kind == kind).copied()
+    }
+
+    /// Where the new space begins when the disk grows.
+    pub fn end(&self) -> u64 {
+        self.disk_sectors.next_multiple_of(crate::layout::UNIT_SECTORS)
     }
 
     /// Whether the store moves to the new space if the disk now has this size: it must have doubled.

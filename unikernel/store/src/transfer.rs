@@ -8,19 +8,21 @@ use core::ops::Range;
 use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
 use pool::Pool;
 
+use crate::extensions::Extensions;
 use crate::layout::Area;
 
 /// The queue of requests, and the buffers for them.
 #[derive(Debug)]
 pub(crate) struct Io {
     pub(crate) pool: Pool,
+    pub(crate) extensions: Option<Extensions>,
     next_tag: u64,
     pub(crate) requests: VecDeque<BlockRequest>,
 }
 
 impl Io {
     pub(crate) fn new(pool: Pool) -> Io {
-        Io { pool, next_tag: 0, requests: VecDeque::new() }
+        Io { pool, extensions: None, next_tag: 0, requests: VecDeque::new() }
     }
 
     fn take_tag(&mut self) -> u64 {
@@ -88,9 +90,10 @@ impl Transfer {
             let Some(mut buffer) = io.pool.allocate() else { return };
             let start = self.issued;
             let offset = (self.offset + (start / SECTOR_BYTES) as u64) % self.area.sectors;
-            let until_lap = (self.area.sectors - offset) as usize * SECTOR_BYTES;
-            let end = self.bytes.len().min(start + buffer.len().min(until_lap));
-            let sector = self.area.sector(offset);
+            let extended = io.extensions.as_ref().and_then(|it| it.locate(self.area, offset));
+            let (sector, consecutive) = extended.unwrap_or((self.area.start + offset, u64::MAX));
+            let room = consecutive.min(self.area.sectors - offset) as usize * SECTOR_BYTES;
+            let end = self.bytes.len().min(start + buffer.len().min(room));
             let sectors = ((end - start) / SECTOR_BYTES) as u32;
             let operation = match self.direction {
                 Direction::Read => Operation::Read { sector, sectors },

@@ -26,10 +26,10 @@ impl Usage {
     /// The usage of a log whose first header is `front`, if it is not empty.
     pub(crate) fn new(layout: Layout, mark: &Mark, front: Option<Header>) -> Usage {
         let (first, last) = (mark.first, mark.durable_last);
-        let Some(front) = front else {
+        if mark.is_empty() {
             return Usage { first, last, body_start: mark.body_end, body_bytes: 0 };
-        };
-        let body_start = sector_of(front.position);
+        }
+        let body_start = front.map_or(0, |front| sector_of(front.position));
         let body_bytes = match layout.bodies().distance(body_start, mark.body_end) {
             // The log has records, so the ring is full, not empty.
             0 => layout.bodies().bytes(),

@@ -78,9 +78,13 @@ impl Volume {
         let table = self.table.as_ref().filter(|table| table.can_grow_to(disk_sectors))?;
         let new = disk_sectors - table.disk_sectors;
         let added = config.others.iter().filter(|other| other.first >= table.disk_sectors);
-        let end = added.clone().map(|other| other.first).fold(disk_sectors, u64::min);
-        let first = table.disk_sectors.next_multiple_of(UNIT_SECTORS);
-        let log = log_partition(first, end.checked_sub(first + new / FREE_SHARE)?);
+        // One may be at the start of the new space. It takes the share that would be left free.
+        let start = table.end();
+        let first = added.clone().find(|other| other.first == start).map_or(start, Partition::end);
+        let behind = added.clone().map(|other| other.first).filter(|other| *other > start);
+        let free = if first == start { new / FREE_SHARE } else { 0 };
+        let log =
+            log_partition(first, behind.fold(disk_sectors, u64::min).checked_sub(first + free)?);
         let others = table.partitions.iter().filter(|partition| partition.kind != Kind::LOG);
         let mut partitions = Vec::from([log]);
         partitions.extend(others.chain(added));

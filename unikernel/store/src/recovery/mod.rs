@@ -60,6 +60,7 @@ enum Phase {
 pub(crate) struct Recovery {
     /// The location of the store; initially, where it would be on an empty disk.
     volume: Volume,
+    stripes: u64,
     phase: Phase,
     mark: Mark,
     /// The last batch covered by the marker that was read.
@@ -100,6 +101,7 @@ impl Recovery {
         let disk = Area { start: 0, sectors: config.capacity_sectors };
         let mut recovery = Recovery {
             volume: empty,
+            stripes: crate::extensions::stripes(config),
             phase: Phase::Front(Transfer::read(disk, 0, HEADERS_START + 1)),
             mark: Mark::default(),
             vouched_batch: 0,
@@ -156,7 +158,7 @@ impl Recovery {
     }
 
     fn layout(&self) -> Layout {
-        self.volume.layout()
+        self.volume.layout().extended(self.stripes)
     }
 
     pub(crate) fn pump(&mut self, io: &mut Io) {
@@ -227,6 +229,10 @@ impl Recovery {
                 let copy = Bodies::of(self.layout(), &transfer).header(wanted.position);
                 match self.scan.fill(wanted, copy) {
                     Ok(()) => self.fill_holes(),
+                    Err(index) if self.is_second_look && !config.has_snapshots => {
+                        self.scan.give_up(index);
+                        self.fill_holes()
+                    }
                     Err(index) => self.begin_behind_snapshot(index, config),
                 }
             }

@@ -363,12 +363,15 @@ impl Writer {
         match core::mem::replace(&mut self.activity, Activity::Idle) {
             Activity::Idle => {}
             Activity::ReadingFront { first, mut finding } => match self.found(&mut finding)? {
+                Some(headers) if headers.len() < 2 => {
+                    return Err(Failure::Damaged(header_damage(self.layout, first)));
+                }
                 Some(headers) => self.take_front(first, &headers),
                 None => self.activity = Activity::ReadingFront { first, finding },
             },
             Activity::ReadingTail { first, mut finding } => match self.found(&mut finding)? {
                 Some(headers) => {
-                    self.tail = Some(Tail::of_headers(&headers));
+                    self.tail = Some(Tail::of_headers(&headers, first, self.durable.anchor));
                     self.write_batch();
                 }
                 None => self.activity = Activity::ReadingTail { first, finding },
