@@ -257,12 +257,20 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/ledger:
     get:
-      summary: The node's part in the ledger
+      summary: The node's part in the ledger; with a parameter, entries and their compact proof
+      parameters:
+        - {name: from, in: query, schema: {type: integer, default: 1}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: wait, in: query, description: Seconds, schema: {type: integer, maximum: 3600}}
+        - {name: client, in: query, schema: {type: string}}
+        - {name: sequence, in: query, schema: {type: integer}}
       responses:
         "200":
           description: OK
           content:
-            application/json: {schema: {$ref: "#/components/schemas/Ledger"}}
+            application/json:
+              schema:
+                oneOf: [{$ref: "#/components/schemas/Ledger"}, {$ref: "#/components/schemas/LedgerPage"}]
         default: {$ref: "#/components/responses/Error"}
     post:
       summary: Appends an entry
@@ -278,6 +286,27 @@ paths:
           description: OK
           content:
             application/json: {schema: {$ref: "#/components/schemas/Receipt"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/consistency:
+    get:
+      summary: The proof that a later head extends an earlier one
+      parameters:
+        - {name: from, in: query, required: true, schema: {type: integer}}
+        - {name: to, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/LedgerConsistency"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/members:
+    get:
+      summary: The changes of the replicas, each signed by those before
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/LedgerChanges"}}
         default: {$ref: "#/components/responses/Error"}
   /v1/ledger/verify:
     get:
@@ -1139,12 +1168,14 @@ components:
       required: [id, state, reason, replicas, liars, quorum, fast_quorum, view, primary, number, decided_fast,
         low_watermark, high_watermark, entries, stored, group, head, waiting, signed, verified,
         bad_signatures, proven_liars, bad_signatures_from, disk_bytes_used, disk_bytes, signed_bytes_used,
-        signed_bytes, disk_bytes_free, missing_blocks, damaged_records, fetched_blocks]
+        signed_bytes, disk_bytes_free, missing_blocks, damaged_records, fetched_blocks, epoch, members]
       properties:
         id: {type: integer}
         state: {type: string}
         reason: {type: string, nullable: true}
         replicas: {type: integer}
+        epoch: {type: integer}
+        members: {type: string}
         liars: {type: integer}
         quorum: {type: integer}
         fast_quorum: {type: integer}
@@ -1197,7 +1228,7 @@ components:
         `entry` is null if it is not UTF-8.
       type: object
       required: [seq, digest, view, entry, entry_hex, gateway, client, serial, request, batch, certificate,
-        group]
+        group, epoch, time_ms]
       properties:
         seq: {type: integer}
         digest: {type: string}
@@ -1211,6 +1242,58 @@ components:
         batch: {$ref: "#/components/schemas/Batch"}
         certificate: {$ref: "#/components/schemas/Certificate"}
         group: {type: string}
+        epoch: {type: integer}
+        time_ms: {type: integer, nullable: true}
+    LedgerPage:
+      description: A page without entries has no proof.
+      type: object
+      required: [entries, next]
+      properties:
+        entries: {type: array, items: {$ref: "#/components/schemas/LedgerLeaf"}}
+        next: {type: integer}
+        previous: {type: string}
+        hashes: {type: array, items: {type: string}}
+        certificate: {$ref: "#/components/schemas/TreeHead"}
+    LedgerConsistency:
+      type: object
+      required: [heads, hashes, certificate]
+      properties:
+        heads: {type: array, items: {$ref: "#/components/schemas/LedgerLeaf"}}
+        hashes: {type: array, items: {type: string}}
+        certificate: {$ref: "#/components/schemas/TreeHead"}
+    LedgerLeaf:
+      type: object
+      required: [seq, digest, time_ms]
+      properties:
+        seq: {type: integer}
+        digest: {type: string}
+        time_ms: {type: integer, nullable: true}
+        gateway: {type: integer}
+        client: {type: string}
+        sequence: {type: integer}
+        signature: {type: string}
+        entry_base64: {type: string}
+    TreeHead:
+      type: object
+      required: [epoch, size, root, signatures]
+      properties:
+        epoch: {type: integer}
+        size: {type: integer}
+        root: {type: string}
+        signatures: {type: object, additionalProperties: {type: string}}
+    LedgerChanges:
+      type: object
+      required: [changes]
+      properties:
+        changes:
+          type: array
+          items:
+            type: object
+            required: [epoch, members, signatures]
+            properties:
+              epoch: {type: integer}
+              members: {type: object, additionalProperties: {type: string}}
+              signatures: {type: object, additionalProperties: {type: string}}
     Batch:
       type: object
       required: [number, place, requests, digest]

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Verifies the proof of a ledger entry with nothing but the public keys of the cluster.
 
-Usage: verify_certificate.py KEYS [PROOF]
+Usage: verify_certificate.py KEYS [PROOF [MEMBERS]]
 
-  KEYS   the public keys: ~/.local/state/coterie/NAME/keys/public
-  PROOF  what GET /v1/ledger/POSITION returned; standard input if omitted
+  KEYS     the public keys: ~/.local/state/coterie/NAME/keys/public
+  PROOF    what GET /v1/ledger/POSITION returned; standard input if omitted
+  MEMBERS  what GET /v1/ledger/members returned, if the replicas have changed
 
 Needs Python 3.11 and the package "cryptography". Exit status: 0 if the proof is valid, 1 if it is not,
 2 if the command line is wrong. docs/ledger.md describes every byte that is checked here.
@@ -16,9 +17,13 @@ import sys
 import tomllib
 from functools import cache
 from hashlib import sha256
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+Json = dict[str, Any]
 
 
 class Invalid(Exception):
@@ -29,17 +34,49 @@ class Invalid(Exception):
 MALFORMED = (AttributeError, LookupError, TypeError, ValueError, struct.error)
 
 
-def require(condition, reason):
+def require(condition: object, reason: str) -> None:
     if not condition:
         raise Invalid(reason)
 
 
-def verify(proof, keys):
+class Group(NamedTuple):
+    """The replicas of an epoch."""
+
+    digest: bytes
+    members: dict[int, bytes]
+
+
+def group_of(keys: Json, changes: Json | None, epoch: int) -> Group:
+    """Follows the changes of the replicas from the founders up to this epoch."""
+    steps = [keys, *(changes["changes"] if changes else [])]
+    require(0 <= epoch < len(steps), f"it is of epoch {epoch}, which takes GET /v1/ledger/members")
+    group = Group(b"", {})
+    for number, step in enumerate(steps[: epoch + 1]):
+        members = dict(sorted((int(node), bytes.fromhex(key)) for node, key in step["members"].items()))
+        require(all(len(key) == 32 for key in members.values()), "a key has 32 bytes")
+        listed = b"".join(struct.pack("<H", node) + key for node, key in members.items())
+        if number > 0:
+            require(step["epoch"] == number, "the changes are not in order")
+            require_quorum(group, 4, number, sha256(listed).digest(), step["signatures"])
+        front = b"coterie group\0\0\x01" + struct.pack("<QQQ", int(keys["cluster"], 16), number, len(members))
+        group = Group(sha256(front + listed).digest(), members)
+    return group
+
+
+def require_quorum(group: Group, kind: int, number: int, digest: bytes, signatures: dict[str, str]) -> None:
+    """Checks that a quorum has signed a tree head (kind 3) or a change (kind 4)."""
+    signed, count = {int(node): bytes.fromhex(it) for node, it in signatures.items()}, len(group.members)
+    require(len(signed) > (count + count // 4) // 2, "the signers are no quorum")
+    statement = b"cot-led\x01" + group.digest + struct.pack("<BQQ", kind, 0, number) + digest
+    for node, signature in signed.items():
+        require(node in group.members, f"node {node} is not a member")
+        require(is_signed(group.members[node], statement, signature), f"node {node} has not signed it")
+
+
+def verify(proof, keys, changes=None):
     """Returns the entry, who signed for it, and the batch, view and members that decided it."""
-    members = sorted((int(node), bytes.fromhex(key)) for node, key in keys["members"].items())
-    cluster = int(keys["cluster"], 16)
-    group = b"coterie group\0\0\x01" + struct.pack("<QQQ", cluster, 0, len(members))
-    group = sha256(group + b"".join(struct.pack("<H", node) + key for node, key in members)).digest()
+    group, members = group_of(keys, changes, proof.get("epoch", 0))
+    members = list(members.items())
 
     # 1. The entry is in the request, which its author has signed.
     request = bytes.fromhex(proof["request"])
@@ -49,15 +86,17 @@ def verify(proof, keys):
     require(proof["entry"] is None or proof["entry"].encode() == entry, "entry and entry_hex differ")
     if isinstance(author, int):
         require(author in dict(members), f"node {author} is not a member")
-        key, phase, signed = dict(members)[author], 1, request[:-64]
+        key, scope, phase, signed = dict(members)[author], group, 1, request[:-64]
     else:
-        key, phase, signed = author, 2, entry
-    statement = b"cot-led\x01" + group + struct.pack("<BQQ", phase, 0, serial) + sha256(signed).digest()
+        key, scope, phase, signed = author, group_of(keys, None, 0).digest, 2, entry
+    statement = b"cot-led\x01" + scope + struct.pack("<BQQ", phase, 0, serial) + sha256(signed).digest()
     require(is_signed(key, statement, request[-64:]), "the signature of the author is not valid")
 
     # 2. The request is in the batch.
     digests, place = [bytes.fromhex(digest) for digest in proof["batch"]["requests"]], proof["batch"]["place"]
     require(digests[place : place + 1] == [sha256(request).digest()], "the request is not in the batch")
+    if (time_ms := proof.get("time_ms")) is not None:
+        require(digests[-1] == sha256(b"cot-time" + struct.pack("<Q", time_ms)).digest(), "the time is wrong")
     batch = sha256(b"coterie batch\0\0\x02" + struct.pack("<Q", len(digests)) + b"".join(digests)).digest()
 
     # 3. A quorum has decided the batch.
@@ -106,7 +145,7 @@ def parse_request(request):
     return author, serial, entries
 
 
-def is_signed(key, statement, signature):
+def is_signed(key: bytes, statement: bytes, signature: bytes) -> bool:
     """Ed25519 by the ledger's rules: RFC 8032 without the cofactor, and no point of small order."""
     r = decompress(signature[:32])
     if not is_strong(key) or not r or multiply(8, r) == IDENTITY:
@@ -160,14 +199,15 @@ def add(one, other):
 
 
 def main(arguments):
-    if len(arguments) not in (1, 2) or arguments[0].startswith("-"):
+    if len(arguments) not in (1, 2, 3) or arguments[0].startswith("-"):
         print(__doc__, file=sys.stderr)
         return 2
     with open(arguments[0], "rb") as file:
         keys = tomllib.load(file)
     try:
         with open(arguments[1], "rb") if arguments[1:] else sys.stdin.buffer as file:
-            found = verify(json.load(file), keys)
+            changes = json.loads(Path(arguments[2]).read_bytes()) if arguments[2:] else None
+            found = verify(json.load(file), keys, changes)
     except (Invalid, *MALFORMED) as error:
         print(f"NOT VALID: {error}")
         return 1

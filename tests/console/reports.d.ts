@@ -80,7 +80,8 @@ interface Reports {
     MaybeTexts<"under_way">;
   "/v1/ledger": Numbers<"id" | "replicas" | "liars" | "quorum" | "view" | "primary" | "number" | "entries"> &
     Numbers<"decided_fast" | "waiting" | "bad_signatures" | "disk_bytes_used" | "disk_bytes"> &
-    Numbers<"missing_blocks" | "damaged_records"> &
+    Numbers<"missing_blocks" | "damaged_records" | "epoch"> &
+    Texts<"members"> &
     MaybeTexts<"reason" | "head" | "stored" | "proven_liars" | "bad_signatures_from"> &
     Texts<"state">;
   "/v1/ledger/verify": Numbers<"records" | "of" | "blocks" | "entries" | "absent"> &

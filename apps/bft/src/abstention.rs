@@ -88,7 +88,7 @@ impl BftNode {
             return;
         }
         let sequence = match certificate {
-            None => Sequence(0),
+            None => self.config.base,
             Some(proof) => {
                 let is_settled =
                     proof.phase == PhaseState::Checkpoint || proof.is_decision(self.config.quorums);

@@ -8,6 +8,13 @@ use base::limits;
 use bytes::Bytes;
 use crypto::{Digest, Hasher};
 
+/// A timestamp is a last request of these bytes and a number. Earlier releases skip it as an invalid one.
+const TIMESTAMP_MAGIC: &[u8; 8] = b"cot-time";
+
+pub(crate) fn timestamp(time_ms: u64) -> Bytes {
+    [*TIMESTAMP_MAGIC, time_ms.to_le_bytes()].concat().into()
+}
+
 /// The requests of one sequence number in their order of execution, and their digest. A batch without
 /// requests is the *null request* of a new view, which does nothing (OSDI '99, section 4.4).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +56,11 @@ impl Batch {
     /// The requests.
     pub fn requests(&self) -> &[Bytes] {
         &self.requests
+    }
+
+    /// Its timestamp in milliseconds since 1970, if it has one.
+    pub fn time_ms(&self) -> Option<u64> {
+        self.requests.last()?.strip_prefix(TIMESTAMP_MAGIC)?.try_into().ok().map(u64::from_le_bytes)
     }
 
     /// The digest of each request.

@@ -19,6 +19,7 @@ use base::codec::Codec;
 use crypto::{Digest, Keyring, SIGNATURE_BYTES, Signature, Statement};
 
 use crate::certificate::{PROTOCOL, QuorumCertificate};
+use crate::config::Config;
 use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
 use crate::order::Order;
 use crate::quorum::Quorums;
@@ -56,7 +57,7 @@ pub struct ViewChange {
     pub slot: usize,
     /// Its stable checkpoint.
     pub stable: Sequence,
-    /// The digest of the state at that checkpoint; all zero at 0.
+    /// The digest of the state at that checkpoint; all zero at the base.
     pub state: Digest,
     /// The batches that it has prepared after the checkpoint, in ascending order of sequence numbers.
     pub prepared: Vec<Claim>,
@@ -121,7 +122,7 @@ pub struct NewView {
     pub view: ViewNumber,
     /// The view changes of a quorum, in the order of slots (V).
     pub changes: Vec<ViewChange>,
-    /// The latest stable checkpoint in them; none at 0.
+    /// The latest stable checkpoint in them; none at the base.
     pub stable: Option<Arc<QuorumCertificate>>,
     /// The certificates of the sequence numbers that are proposed again because they were prepared, in order.
     pub proofs: Vec<Arc<QuorumCertificate>>,
@@ -147,7 +148,8 @@ impl NewView {
 
     /// Checks the form: the claims of a quorum of different replicas, a proof for each claim that needs one,
     /// and a signature for each sequence number. No signature is verified here.
-    pub(crate) fn is_well_formed(&self, quorums: Quorums, window: u64) -> bool {
+    pub(crate) fn is_well_formed(&self, config: &Config) -> bool {
+        let Config { quorums, window, base, .. } = *config;
         let quorum = quorums.quorum();
         let mut slots = VoterSet::default();
         self.changes.iter().for_each(|change| slots.insert(change.slot));
@@ -161,7 +163,7 @@ impl NewView {
         }
         let order = self.order(quorums);
         let is_stable_proven = match &self.stable {
-            None => order.stable == (Sequence(0), Digest::default()),
+            None => order.stable == (base, Digest::default()),
             Some(proof) => {
                 proof.phase == PhaseState::Checkpoint
                     && (proof.sequence, proof.digest) == order.stable

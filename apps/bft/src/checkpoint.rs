@@ -26,9 +26,12 @@ impl BftNode {
         if self.states.get(&sequence).is_some_and(|said| *said != digest) {
             return self.note(Event::Diverged { sequence });
         }
-        if self.states.insert(sequence, digest).is_none() {
+        if self.states.insert(sequence, digest).is_none() && self.log.contains(sequence) {
             self.record(Record::Checkpoint { sequence, digest });
         }
+        // Beyond the window, the earlier ones are stable somewhere else.
+        self.requests.forget_executed(Sequence(sequence.0.saturating_sub(2 * self.config.window)));
+        self.states.retain(|at, _| at.plus(self.config.window) >= sequence);
         self.vote_checkpoint(sequence);
     }
 

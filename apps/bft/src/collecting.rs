@@ -167,7 +167,7 @@ impl BftNode {
             return false;
         }
         let mut needed: Vec<&Arc<QuorumCertificate>> = Vec::new();
-        if change.stable.0 > 0 {
+        if change.stable != self.config.base {
             let is_it = |proof: &&Arc<QuorumCertificate>| {
                 proof.phase == PhaseState::Checkpoint
                     && (proof.sequence, proof.digest) == (change.stable, change.state)

@@ -3,6 +3,7 @@
 use base::{Duration, NodeId, limits};
 use crypto::Keyring;
 
+use crate::numbers::Sequence;
 use crate::quorum::{FaultBound, QuorumError, Quorums};
 
 /// Configuration of a replica. Everything except `id` and the times must be the same at all replicas.
@@ -14,12 +15,16 @@ pub struct Config {
     pub keyring: Keyring,
     /// The quorum sizes.
     pub quorums: Quorums,
+    /// The last sequence number of earlier groups. Every replica has executed that far.
+    pub base: Sequence,
     /// Checkpoint interval in sequence numbers (K).
     pub checkpoint_every: u64,
     /// Distance between the low and the high watermark (L).
     pub window: u64,
     /// Maximum number of batches that a primary has in flight.
     pub in_flight_max: u64,
+    /// While a batch is in flight, requests wait this long for others, which then share their signatures.
+    pub batch_delay: Duration,
     /// View change timeout: a replica leaves the view when its oldest request is not executed within this
     /// time.
     pub progress_timeout: Duration,
@@ -110,9 +115,11 @@ impl Config {
             id,
             keyring,
             quorums,
+            base: Sequence(0),
             checkpoint_every: limits::BFT_CHECKPOINT_EVERY,
             window: limits::BFT_WINDOW,
             in_flight_max: limits::BFT_IN_FLIGHT_MAX,
+            batch_delay: span(limits::BFT_BATCH_DELAY_MS),
             progress_timeout: span(limits::BFT_PROGRESS_TIMEOUT_MS),
             tell_after: Duration::from_millis(tell_after_ms),
             gone_after: span(limits::BFT_GONE_AFTER_MS),

@@ -94,7 +94,7 @@ impl BftNode {
 
     /// Whether a new view is useful, and well-formed.
     pub(crate) fn awaits_view(&self, new_view: &NewView) -> bool {
-        self.is_next(new_view) && new_view.is_well_formed(self.config.quorums, self.config.window)
+        self.is_next(new_view) && new_view.is_well_formed(&self.config)
     }
 
     /// The signatures in a new view besides its certificates, without those that were verified before:
@@ -115,7 +115,7 @@ impl BftNode {
     }
 
     fn is_view_proven(&mut self, from: usize, new_view: &NewView) -> bool {
-        if !new_view.is_well_formed(self.config.quorums, self.config.window) {
+        if !new_view.is_well_formed(&self.config) {
             self.counters.malformed += 1;
             return false;
         }

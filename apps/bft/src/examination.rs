@@ -63,7 +63,7 @@ impl BftNode {
 
     /// Whether messages of this peer are currently ignored.
     pub fn is_muted(&self, peer: base::NodeId) -> bool {
-        self.config.keyring.slot(peer).is_none_or(|slot| self.guard.is_muted(slot))
+        self.config.keyring.slot(peer).is_some_and(|slot| self.guard.is_muted(slot))
     }
 
     /// Starts an iteration of the caller's loop.

@@ -188,6 +188,12 @@ impl BftNode {
         self.requests.knows(request)
     }
 
+    /// Whether a request of the batch in the last [`Output::Apply`] was submitted here, so that the caller
+    /// has examined it before.
+    pub fn was_submitted(&self, request: &Digest) -> bool {
+        self.requests.was_pending(request)
+    }
+
     /// All writes up to and including this ticket are durable.
     pub fn handle_persisted(&mut self, ticket: Ticket, now: Instant) {
         self.note_time(now);

@@ -80,7 +80,7 @@ impl BftNode {
         let (stable, state) = self
             .stable
             .as_ref()
-            .map_or_else(Default::default, |proof| (proof.sequence, proof.digest));
+            .map_or((self.config.base, Default::default()), |proof| (proof.sequence, proof.digest));
         let (prepared, voted) = self.claims(view);
         let signature = Signature([0; crypto::SIGNATURE_BYTES]);
         let slot = self.slot;

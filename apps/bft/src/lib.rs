@@ -24,7 +24,7 @@
 //! | `recipients`, `resending` | the order in which messages are sent, and retransmission |
 //! | `vouching` | accepting certificates without verifying each of their signatures |
 //! | `examination` | incremental verification of signatures |
-//! | `requests` | pending requests |
+//! | `requests`, `timestamps` | pending requests, and the time of a batch |
 //! | `checkpoint` | checkpoints and garbage collection |
 //! | `leaving`, `departures`, `change`, `collecting` | view changes: leaving the old view |
 //! | `order`, `entering` | view changes: starting the new view |
@@ -122,8 +122,9 @@
 //!
 //! # Limitations
 //!
-//! The members are fixed within an epoch. Requests are visible to all replicas. Reads only see executed
-//! requests. With N = 4 the fast path needs all four replicas, so it is not available while one is down.
+//! The members are fixed: for other ones, the caller starts a new group at [`Config::base`]. Requests are
+//! visible to all replicas. Reads only see executed requests. With N = 4 the fast path needs all four
+//! replicas, so it is not available while one is down.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -163,6 +164,7 @@ mod room;
 mod stall;
 mod state;
 mod status;
+mod timestamps;
 mod timing;
 mod transfer;
 mod transition;
@@ -186,3 +188,4 @@ pub use record::Record;
 pub use restore::{Restored, SigningRecord};
 pub use state::BftNode;
 pub use status::{Counters, Status};
+pub use timestamps::Dates;

@@ -49,6 +49,8 @@ pub(crate) struct Entry {
     pub(crate) committed: Option<Arc<QuorumCertificate>>,
     /// The batches for the digests above, as far as they are known.
     pub(crate) batches: Vec<Batch>,
+    /// A proposal that was refused for its timestamp.
+    pub(crate) untimely: Option<Batch>,
     /// The votes collected by the primary of the current view.
     pub(crate) prepares: Option<Votes>,
     pub(crate) commits: Option<Votes>,
@@ -177,8 +179,8 @@ pub struct MessageLog {
 }
 
 impl MessageLog {
-    pub(crate) fn new(window: u64) -> MessageLog {
-        let (low, kept) = (Sequence(0), Sequence(0));
+    pub(crate) fn new(base: Sequence, window: u64) -> MessageLog {
+        let (low, kept) = (base, base);
         MessageLog { entries: BTreeMap::new(), low, kept, window }
     }
 

@@ -145,6 +145,11 @@ pub enum Event {
         /// The sender of the last chunk.
         from: NodeId,
     },
+    /// For the first time, a proposal was refused for its timestamp.
+    Untimely {
+        /// The primary.
+        primary: NodeId,
+    },
     /// The signing record is damaged, so this replica signs nothing.
     Abstaining,
     /// This replica signs again: nothing can contradict what it may have signed.
@@ -195,6 +200,12 @@ impl fmt::Display for Event {
             }
             Event::StateRefused { from } => {
                 write!(f, "rejected the state from node {from}: it does not match the checkpoint")
+            }
+            Event::Untimely { primary } => {
+                write!(
+                    f,
+                    "refused a proposal of node {primary}: it is old, or one of the clocks is wrong"
+                )
             }
             Event::Abstaining => f.write_str(
                 "the signing record is damaged: this replica signs nothing until the group has \

@@ -46,7 +46,8 @@ pub(crate) struct Requests {
     relay_after: [Duration; 2],
     next_position: u64,
     /// Requests executed since the checkpoint before the last one, so that late copies are not ordered again.
-    executed: BTreeMap<Digest, Sequence>,
+    /// With each, whether it was pending here.
+    executed: BTreeMap<Digest, (Sequence, bool)>,
 }
 
 impl Requests {
@@ -117,7 +118,7 @@ impl Requests {
     /// Removes the requests of an executed batch.
     pub(crate) fn note_executed(&mut self, batch: &Batch, sequence: Sequence) {
         for digest in batch.digests() {
-            self.executed.insert(*digest, sequence);
+            self.executed.insert(*digest, (sequence, self.positions.contains_key(digest)));
             if let Some(position) = self.positions.remove(digest) {
                 let pending =
                     self.queue.remove(&position).expect("every index refers to a queued request");
@@ -126,9 +127,23 @@ impl Requests {
         }
     }
 
+    pub(crate) fn was_pending(&self, digest: &Digest) -> bool {
+        self.executed.get(digest).is_some_and(|(_, was_pending)| *was_pending)
+    }
+
+    /// Since when requests wait for a proposal in this view, unless they fill half a batch.
+    pub(crate) fn few_waiting_since(&self, view: ViewNumber) -> Option<Instant> {
+        let mut open = self.queue.values().filter(|pending| pending.proposed != Some(view));
+        let (count, bytes) =
+            open.clone().fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.request.len()));
+        let are_few =
+            2 * count < limits::BFT_BATCH_MAX_REQUESTS && 2 * bytes < limits::BFT_BATCH_MAX_BYTES;
+        open.next().filter(|_| are_few).map(|pending| pending.since)
+    }
+
     /// Forgets requests that were executed up to here.
     pub(crate) fn forget_executed(&mut self, up_to: Sequence) {
-        self.executed.retain(|_, sequence| *sequence > up_to);
+        self.executed.retain(|_, (sequence, _)| *sequence > up_to);
     }
 
     /// Records that this replica has proposed this batch in this view, so that its requests are not proposed
@@ -143,19 +158,24 @@ impl Requests {
 
     /// The next batch to propose in this view: the oldest requests that were not proposed in it, from each
     /// replica in turn.
-    pub(crate) fn next_batch(&mut self, view: ViewNumber) -> Option<Batch> {
-        let mut room = limits::BFT_BATCH_MAX_BYTES;
+    pub(crate) fn next_batch(&mut self, view: ViewNumber, time_ms: Option<u64>) -> Option<Batch> {
+        let positions = Some(self.in_turns(view)).filter(|it| !it.is_empty())?;
+        let timestamp = time_ms.map(crate::batch::timestamp);
+        let mut room = limits::BFT_BATCH_MAX_BYTES - timestamp.as_ref().map_or(0, Bytes::len);
         let mut requests = Vec::new();
-        for position in self.in_turns(view) {
+        for position in
+            positions.into_iter().take(limits::BFT_BATCH_MAX_REQUESTS - timestamp.iter().len())
+        {
             let pending = self.queue.get_mut(&position).expect("it is there");
-            if requests.len() == limits::BFT_BATCH_MAX_REQUESTS || pending.request.len() > room {
+            if pending.request.len() > room {
                 break;
             }
             room -= pending.request.len();
             pending.proposed = Some(view);
             requests.push(pending.request.clone());
         }
-        (!requests.is_empty()).then(|| Batch::new(requests))
+        requests.extend(timestamp);
+        Some(Batch::new(requests))
     }
 
     /// The requests that were not proposed in this view: first the oldest one of each replica, then the
@@ -247,10 +267,10 @@ mod tests {
         let [first, second] = ["first", "second"].map(|text| Bytes::from_static(text.as_bytes()));
         requests.add(first.clone(), 1, 0, now).unwrap();
         requests.add(second.clone(), 1, 0, now).unwrap();
-        let batch = requests.next_batch(ViewNumber(0)).unwrap();
+        let batch = requests.next_batch(ViewNumber(0), None).unwrap();
         assert_eq!(batch.requests()[..4], [long(0), first, long(1), second]);
         assert_eq!(batch.requests().len(), 2 + 7, "and what else there is room for");
-        let batch = requests.next_batch(ViewNumber(0)).unwrap();
+        let batch = requests.next_batch(ViewNumber(0), None).unwrap();
         assert_eq!(batch.requests()[..2], [long(7), long(8)], "in the order in which they came");
         requests.check_invariants();
     }

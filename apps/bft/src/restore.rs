@@ -52,6 +52,7 @@ impl BftNode {
         let mut node = BftNode::blank(config, key, seed, now);
         node.executed = restored.applied;
         node.applied = restored.applied;
+        node.supplied = restored.applied;
         match restored.record {
             SigningRecord::Intact(records) => node.replay(records),
             SigningRecord::Damaged { view } => {

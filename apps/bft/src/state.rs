@@ -30,6 +30,7 @@ use crate::requests::Requests;
 use crate::room::Room;
 use crate::stall::Stall;
 use crate::status::Counters;
+use crate::timestamps::Timestamps;
 use crate::transfer::Transfer;
 use crate::votes::Votes;
 use crate::vouching::Vouching;
@@ -57,7 +58,7 @@ pub struct BftNode {
     /// The proof of the view, for replicas that have not received it; none in view 0.
     pub(crate) new_view: Option<Arc<NewView>>,
     pub(crate) log: MessageLog,
-    /// The proof of the low watermark; none at 0.
+    /// The proof of the low watermark; none at the base.
     pub(crate) stable: Option<Arc<QuorumCertificate>>,
     /// The last sequence number that was given to the caller for execution, and the last one that it has
     /// executed.
@@ -89,6 +90,11 @@ pub struct BftNode {
     pub(crate) backoff: Backoff,
     pub(crate) persistence: Persistence,
     pub(crate) room: Room,
+    pub(crate) timestamps: Timestamps,
+    /// When requests stop waiting for the batch in flight.
+    pub(crate) propose_at: Option<Instant>,
+    /// The last decision that the caller has supplied itself, which may be beyond the window.
+    pub(crate) supplied: Sequence,
     /// Recently verified certificates.
     pub(crate) verified: Remembered,
     /// The message that is being verified, and the number of signatures that may still be verified in this
@@ -159,11 +165,11 @@ impl BftNode {
             view: ViewNumber(0),
             mode: Mode::Active,
             new_view: None,
-            log: MessageLog::new(config.window),
+            log: MessageLog::new(config.base, config.window),
             stable: None,
-            executed: Sequence(0),
-            applied: Sequence(0),
-            next_sequence: Sequence(1),
+            executed: config.base,
+            applied: config.base,
+            next_sequence: config.base.next(),
             requests: Requests::new(
                 replicas,
                 [config.relay_after, relay_of_others_after(&config, slot)],
@@ -183,6 +189,9 @@ impl BftNode {
             backoff: Backoff::default(),
             persistence: Persistence::default(),
             room: Room::UNLIMITED,
+            timestamps: Timestamps::default(),
+            propose_at: None,
+            supplied: config.base,
             verified: Remembered::default(),
             examining: None,
             proven_view: None,
@@ -336,10 +345,11 @@ impl BftNode {
             Some(proof) => {
                 assert_eq!(proof.sequence, low, "the low watermark matches its certificate")
             }
-            None => assert_eq!(low, Sequence(0)),
+            None => assert_eq!(low, self.config.base),
         }
         // A replica that has lost its record does not know any checkpoint until it receives one.
-        let is_within = self.executed <= self.log.high() || self.abstention.is_some();
+        let is_within =
+            self.executed <= self.log.high().max(self.supplied) || self.abstention.is_some();
         assert!(is_within, "execution stays within the window");
         assert!(self.states.len() as u64 <= self.config.window / self.config.checkpoint_every + 1);
         for (sequence, entry) in self.log.open() {

@@ -17,6 +17,7 @@ impl BftNode {
             self.backoff.note_delay(now.since(due.max(self.now)), now);
         }
         self.note_time(now);
+        self.propose_at.take_if(|at| *at <= now);
         self.begin_turn();
         self.begin_view();
         if self.view_deadline().is_some_and(|at| at <= self.now) {
@@ -46,6 +47,7 @@ impl BftNode {
         Instant::earliest([
             self.view_deadline(),
             self.relay_due(),
+            self.propose_at,
             resend,
             self.is_in_use().then_some(self.status_at),
             self.transfer_deadline(),

@@ -14,6 +14,7 @@ use crypto::Digest;
 
 use crate::batch::Batch;
 use crate::certificate::QuorumCertificate;
+use crate::config::Config;
 use crate::message::Message;
 use crate::numbers::{Sequence, ViewNumber};
 use crate::output::{Event, Output};
@@ -63,11 +64,11 @@ impl BftNode {
 
     /// The sequence number that [`BftNode::handle_proven`] would take now.
     pub fn next_to_execute(&self) -> Option<Sequence> {
-        Some(self.executed.next()).filter(|next| *next <= self.log.high() && !self.is_installing())
+        Some(self.executed.next()).filter(|_| !self.is_installing())
     }
 
     /// Executes a decision that the caller has verified, or read from its own disk, if it is the next one.
-    /// Returns whether it is.
+    /// Returns whether it is. It may be beyond the window: a group that has ended sends no checkpoints.
     pub fn handle_proven(
         &mut self,
         batch: &Batch,
@@ -78,7 +79,8 @@ impl BftNode {
             return false;
         }
         self.note_time(now);
-        if proof.sequence <= self.log.low() {
+        self.supplied = proof.sequence;
+        if !self.log.contains(proof.sequence) {
             self.execute(batch.clone(), proof.clone());
             self.execute_decided();
         } else {
@@ -181,7 +183,10 @@ impl BftNode {
     /// cannot accept anything beyond before it knows the next stable checkpoint. Possibly nobody else sends
     /// it: the peer may have left the current view, and a Byzantine primary may leave it out.
     fn help_over_checkpoint(&mut self, peer: usize, first: Sequence) {
-        if first.0.saturating_sub(1).is_multiple_of(self.config.checkpoint_every) {
+        let Config { base, window, checkpoint_every, .. } = self.config;
+        if first.0.saturating_sub(1).is_multiple_of(checkpoint_every)
+            || first == base.plus(window).next()
+        {
             self.help_with_stable(peer);
         }
     }

@@ -30,13 +30,20 @@ use crate::votes::{Verified, Votes};
 impl BftNode {
     /// Proposes pending requests, as far as the window and flow control allow.
     pub(crate) fn propose_batches(&mut self) {
+        self.propose_at = None;
         while self.leads() && self.may_sign() && !self.room.is_short {
             let first_open = self.executed.max(self.log.low());
             let has_room = self.next_sequence <= first_open.plus(self.config.in_flight_max);
             if !has_room || !self.log.contains(self.next_sequence) {
                 return;
             }
-            let Some(batch) = self.requests.next_batch(self.view) else { return };
+            if self.next_sequence > first_open.next()
+                && let Some(since) = self.requests.few_waiting_since(self.view)
+                && self.now < since + self.config.batch_delay
+            {
+                return self.propose_at = Some(since + self.config.batch_delay);
+            }
+            let Some(batch) = self.requests.next_batch(self.view, self.timestamp()) else { return };
             let sequence = self.next_sequence;
             self.next_sequence = sequence.next();
             let vote = self.signed_vote(PhaseState::Prepare, self.view, sequence, batch.digest());
@@ -47,6 +54,7 @@ impl BftNode {
     /// Accepts a proposal of the current view: records it, and votes for it.
     fn accept(&mut self, sequence: Sequence, batch: Batch, signature: Signature) {
         let (view, digest) = (self.view, batch.digest());
+        self.note_timestamp(&batch);
         let Some(entry) = self.log.entry(sequence) else { return };
         entry.accepted = Some(Accepted { view, digest, signature, is_verified: true });
         entry.accepted_at = Some(self.now);
@@ -130,6 +138,9 @@ impl BftNode {
             if !self.config.has_bug(Mutant::AcceptTwice) {
                 return self.convict_if_signed(from, (view, sequence, digest), &signature);
             }
+        }
+        if !self.is_timely(&batch) {
+            return self.keep_without_voting(sequence, batch);
         }
         self.counters.verified += 1;
         let keyring = &self.config.keyring;
@@ -386,7 +397,7 @@ impl BftNode {
         if is_news {
             entry.committed = Some(proof.clone());
         }
-        if let Some(batch) = batch {
+        if let Some(batch) = batch.or(entry.untimely.take()) {
             entry.keep(batch);
         }
         // It was proposed again in this view although it was already decided: no votes are needed.

@@ -33,8 +33,8 @@ type Name = (Author, u64);
 pub(crate) struct Clients<T> {
     waiting: VecDeque<(Name, Bytes)>,
     in_flight: usize,
-    /// Who waits for the response, for queued requests and those in flight.
-    askers: LiteMap<Name, T>,
+    /// Who waits for the response, and the request, for those queued and those in flight.
+    askers: LiteMap<Name, (T, Bytes)>,
 }
 
 impl<T> Clients<T> {
@@ -60,7 +60,7 @@ impl<T> Clients<T> {
         if self.askers.contains_key(&(author, serial)) {
             return Err(AppendError::UnderWay);
         }
-        self.askers.insert((author, serial), asker);
+        self.askers.insert((author, serial), (asker, sealed.clone()));
         self.waiting.push_back(((author, serial), sealed));
         Ok(())
     }
@@ -80,6 +80,12 @@ impl<T> Clients<T> {
         self.waiting.push_front((name, sealed));
     }
 
+    pub(crate) fn give_all_back(&mut self) {
+        self.in_flight = 0;
+        self.waiting =
+            self.askers.iter().map(|(name, (_, sealed))| (*name, sealed.clone())).collect();
+    }
+
     pub(crate) fn handle_executed(&mut self, executed: &Executed) -> Option<T> {
         self.take((executed.author, executed.serial))
     }
@@ -96,7 +102,7 @@ impl<T> Clients<T> {
 
     /// The request may still be queued here, if another node has proposed it.
     fn take(&mut self, name: Name) -> Option<T> {
-        let asker = self.askers.remove(&name)?;
+        let (asker, _) = self.askers.remove(&name)?;
         let waiting = self.waiting.len();
         self.waiting.retain(|(at, _)| *at != name);
         self.in_flight -= usize::from(self.waiting.len() == waiting);
@@ -105,12 +111,12 @@ impl<T> Clients<T> {
 
     pub(crate) fn forget(&mut self) -> impl Iterator<Item = T> + use<T> {
         let forgotten = core::mem::replace(self, Clients::new());
-        forgotten.askers.into_iter().map(|(_, asker)| asker)
+        forgotten.askers.into_iter().map(|(_, (asker, _))| asker)
     }
 
     pub(crate) fn forget_waiting(&mut self) -> impl Iterator<Item = T> {
         let waiting = core::mem::take(&mut self.waiting);
-        waiting.into_iter().filter_map(|(name, _)| self.askers.remove(&name))
+        waiting.into_iter().filter_map(|(name, _)| Some(self.askers.remove(&name)?.0))
     }
 
     /// Number of queued requests, and of those in flight.

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
-use bft::{Batch, CertificateError, Message, QuorumCertificate, Quorums};
+use bft::{Batch, CertificateError, Message, QuorumCertificate};
 use bytes::Bytes;
 use crypto::Keyring;
 
@@ -37,11 +37,12 @@ impl Decision {
         self.certificate.sequence.0
     }
 
-    /// Verifies the decision. This only needs the public keys and the quorum sizes of the group.
+    /// Verifies the decision. This only needs the public keys of the group.
     ///
     /// # Errors
     /// If the decision is invalid.
-    pub fn verify(&self, keyring: &Keyring, quorums: Quorums) -> Result<(), DecisionError> {
+    pub fn verify(&self, keyring: &Keyring) -> Result<(), DecisionError> {
+        let quorums = crate::quorums(keyring);
         if !self.certificate.is_decision(quorums) {
             return Err(DecisionError::Phase);
         }
@@ -73,7 +74,7 @@ impl Decision {
 
 #[cfg(test)]
 mod tests {
-    use bft::{FaultBound, PhaseState, Sequence, ViewNumber, VoterSet};
+    use bft::{PhaseState, Sequence, ViewNumber, VoterSet};
     use crypto::{Digest, Signature, Statement};
 
     use super::*;
@@ -99,21 +100,21 @@ mod tests {
 
     #[test]
     fn a_decision_proves_itself_and_no_other_batch() {
-        let (keyring, quorums) = (keyring(), Quorums::of(4, FaultBound::Quarter).unwrap());
+        let keyring = keyring();
         let batch = Batch::new(alloc::vec![Bytes::from_static(b"request")]);
         let good = decision(&batch, batch.digest(), PhaseState::Commit);
-        assert_eq!(good.verify(&keyring, quorums), Ok(()));
+        assert_eq!(good.verify(&keyring), Ok(()));
         let read = Decision::decode(&good.encode()).unwrap();
-        assert_eq!((read.verify(&keyring, quorums), &read), (Ok(()), &good));
+        assert_eq!((read.verify(&keyring), &read), (Ok(()), &good));
         let other = Decision { batch: Batch::null(), ..good.clone() };
-        assert_eq!(other.verify(&keyring, quorums), Err(DecisionError::Batch));
+        assert_eq!(other.verify(&keyring), Err(DecisionError::Batch));
         let prepared = decision(&batch, batch.digest(), PhaseState::Prepare);
-        assert_eq!(prepared.verify(&keyring, quorums), Err(DecisionError::Phase));
+        assert_eq!(prepared.verify(&keyring), Err(DecisionError::Phase));
         let mut certificate = (*good.certificate).clone();
         certificate.signatures[1].0[3] ^= 1;
         let forged = Decision { certificate: Arc::new(certificate), ..good };
         let error = DecisionError::Certificate(CertificateError::Signature(1));
-        assert_eq!(forged.verify(&keyring, quorums), Err(error));
+        assert_eq!(forged.verify(&keyring), Err(error));
         let mut question = Vec::new();
         Message::AskPosition.encode(&mut question);
         assert!(Decision::decode(&question.into()).is_err());

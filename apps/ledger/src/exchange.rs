@@ -1,4 +1,4 @@
-//! The messages between replicas that are not part of consensus, whose tags are smaller.
+//! The messages between the ledger services of nodes. Those of consensus have smaller tags.
 //!
 //! | tag | message | content |
 //! |---|---|---|
@@ -8,12 +8,19 @@
 //! | 0x83 | blocks | the first:8; then length:4 and decision of each |
 //! | 0x84 | ask for the frontier | round:8 |
 //! | 0x85 | frontier | round:8, the highest number that may be decided:8 |
+//! | 0x86 | consensus | epoch:8, a message of consensus. Those of epoch 0 are sent as they are |
+//! | 0x87 | following | the last executed block:8, public key:32, invitation |
+//! | 0x88 | progress | the last executed block:8 |
+//! | 0x89 | ask to sign a tree head | epoch:8, size:8 |
+//! | 0x8a | ask to approve a change | epoch:8, the digest of the members:32 |
+//! | 0x8b | signature | epoch:8, the root or that digest:32, signature:64 |
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{Codec, DecodeError, Reader, Writer, ensure};
 use base::limits;
 use bytes::Bytes;
+use crypto::{Digest, KEY_BYTES, Signature};
 
 /// Such a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,19 +52,43 @@ pub enum Exchange {
         round: u64,
         block: u64,
     },
+    Consensus {
+        epoch: u64,
+        message: Bytes,
+    },
+    /// The sender takes no part in consensus, and would like to.
+    Following {
+        block: u64,
+        key: [u8; KEY_BYTES],
+        invitation: Bytes,
+    },
+    Progress {
+        block: u64,
+    },
+    AskTreeHead {
+        epoch: u64,
+        size: u64,
+    },
+    AskApproval {
+        epoch: u64,
+        members: Digest,
+    },
+    Signature {
+        epoch: u64,
+        digest: Digest,
+        signature: Signature,
+    },
 }
 
 impl Exchange {
-    /// Whether this is such a message, not one of consensus.
-    pub fn is_one(content: &[u8]) -> bool {
-        content.first().is_some_and(|tag| *tag >= 0x80)
-    }
-
     /// Decodes a message; its parts are slices of `content`.
     ///
     /// # Errors
     /// If the bytes are not exactly one message.
     pub fn decode(content: &Bytes) -> Result<Exchange, DecodeError> {
+        if content.first().is_some_and(|tag| *tag < 0x80) {
+            return Ok(Exchange::Consensus { epoch: 0, message: content.clone() });
+        }
         let mut reader = Reader::new(content);
         let message = match (reader.u8()?, reader.u64()?) {
             (0x80, number) => {
@@ -78,6 +109,22 @@ impl Exchange {
             }
             (0x84, round) => Exchange::AskFrontier { round },
             (0x85, round) => Exchange::Frontier { round, block: reader.u64()? },
+            (0x86, epoch @ 1..) => {
+                Exchange::Consensus { epoch, message: content.slice_ref(reader.rest()) }
+            }
+            (0x87, block) => Exchange::Following {
+                block,
+                key: Codec::read(&mut reader)?,
+                invitation: content.slice_ref(reader.rest()),
+            },
+            (0x88, block) => Exchange::Progress { block },
+            (0x89, epoch) => Exchange::AskTreeHead { epoch, size: reader.u64()? },
+            (0x8a, epoch) => Exchange::AskApproval { epoch, members: Codec::read(&mut reader)? },
+            (0x8b, epoch) => Exchange::Signature {
+                epoch,
+                digest: Codec::read(&mut reader)?,
+                signature: Codec::read(&mut reader)?,
+            },
             _ => return Err(DecodeError),
         };
         reader.finish().map(|()| message)
@@ -102,6 +149,19 @@ impl Exchange {
                 .fold(writer.u8(0x83).u64(*first), |writer, it| writer.length_prefixed(it)),
             Exchange::AskFrontier { round } => writer.u8(0x84).u64(*round),
             Exchange::Frontier { round, block } => writer.u8(0x85).u64(*round).u64(*block),
+            Exchange::Consensus { epoch: 0, message } => return message.clone(),
+            Exchange::Consensus { epoch, message } => writer.u8(0x86).u64(*epoch).bytes(message),
+            Exchange::Following { block, key, invitation } => {
+                writer.u8(0x87).u64(*block).bytes(key).bytes(invitation)
+            }
+            Exchange::Progress { block } => writer.u8(0x88).u64(*block),
+            Exchange::AskTreeHead { epoch, size } => writer.u8(0x89).u64(*epoch).u64(*size),
+            Exchange::AskApproval { epoch, members } => {
+                writer.u8(0x8a).u64(*epoch).bytes(&members.0)
+            }
+            Exchange::Signature { epoch, digest, signature } => {
+                writer.u8(0x8b).u64(*epoch).bytes(&digest.0).bytes(&signature.0)
+            }
         };
         bytes.into()
     }
@@ -125,9 +185,19 @@ mod tests {
             blocks(most),
             Exchange::AskFrontier { round: 4 },
             Exchange::Frontier { round: 4, block: 9 },
+            Exchange::Consensus { epoch: 1, message: "vote".into() },
+            Exchange::Following { block: 3, key: [5; 32], invitation: "signed".into() },
+            Exchange::Progress { block: 3 },
+            Exchange::AskTreeHead { epoch: 2, size: 7 },
+            Exchange::AskApproval { epoch: 2, members: Digest([1; 32]) },
+            Exchange::Signature {
+                epoch: 2,
+                digest: Digest([1; 32]),
+                signature: Signature([2; 64]),
+            },
         ] {
             let bytes = message.encode();
-            assert!(Exchange::is_one(&bytes) && bft::Message::decode(&bytes).is_err());
+            assert!(bft::Message::decode(&bytes).is_err());
             assert_eq!(Exchange::decode(&bytes), Ok(message));
             assert_eq!(Exchange::decode(&bytes.slice(..8)), Err(DecodeError));
         }

@@ -52,14 +52,15 @@ pub struct Receipt<T> {
 
 /// The pending entries of a node's clients; `T` identifies a client.
 ///
-/// All queued entries are combined into one request with a single signature. Only a few requests are in
-/// flight at a time, so under load each of them contains more entries.
+/// All queued entries are combined into one request with a single signature. While one is in flight,
+/// the next is only sent if it is large, so under load each of them contains more entries.
 #[derive(Debug)]
 pub struct Gateway<T> {
     id: NodeId,
     next_serial: u64,
     waiting: VecDeque<(T, Bytes)>,
-    in_flight: LiteMap<u64, Vec<T>>,
+    /// Each request with its clients, by serial.
+    in_flight: LiteMap<u64, (Vec<T>, Bytes)>,
     /// Requests that clients have signed themselves.
     clients: Clients<T>,
 }
@@ -106,7 +107,9 @@ impl<T> Gateway<T> {
         if let Some(request) = self.clients.poll() {
             return Some(request);
         }
-        if self.in_flight.len() >= limits::LEDGER_REQUESTS_IN_FLIGHT_MAX {
+        if self.in_flight.len() >= limits::LEDGER_REQUESTS_IN_FLIGHT_MAX
+            || !self.in_flight.is_empty() && !self.has_many()
+        {
             return None;
         }
         let (mut clients, mut entries) = (Vec::new(), Vec::new());
@@ -124,8 +127,25 @@ impl<T> Gateway<T> {
         }
         let serial = self.next_serial;
         self.next_serial += 1;
-        self.in_flight.insert(serial, clients);
-        Some(Request { author: Author::Gateway(self.id), serial, entries }.seal(key, keyring))
+        let request =
+            Request { author: Author::Gateway(self.id), serial, entries }.seal(key, keyring);
+        self.in_flight.insert(serial, (clients, request.clone()));
+        Some(request)
+    }
+
+    /// Whether the queued entries fill a quarter of a request.
+    fn has_many(&self) -> bool {
+        4 * self.waiting.len() >= limits::LEDGER_REQUEST_MAX_ENTRIES
+            || 4 * self.waiting.iter().map(|it| it.1.len()).sum::<usize>()
+                >= limits::LEDGER_REQUEST_MAX_BYTES
+    }
+
+    /// The epoch has ended without the requests in flight: their entries are queued again.
+    pub fn give_all_back(&mut self) {
+        while let Some(request) = self.in_flight.last().map(|(_, (_, request))| request.clone()) {
+            self.give_back(&request);
+        }
+        self.clients.give_all_back();
     }
 
     /// The request was not accepted: its entries are queued again for a later one.
@@ -134,14 +154,16 @@ impl<T> Gateway<T> {
         if author != Author::Gateway(self.id) {
             return self.clients.give_back((author, serial), request.clone());
         }
-        let clients = self.in_flight.remove(&serial).unwrap_or_default();
+        let (clients, _) = self.in_flight.remove(&serial).unwrap_or_default();
         clients.into_iter().zip(entries).rev().for_each(|pair| self.waiting.push_front(pair));
     }
 
     /// A request was executed. Returns the receipts for its clients, if it came from this node.
     pub fn handle_executed(&mut self, executed: &Executed) -> Vec<Receipt<T>> {
         let clients = match executed.author {
-            Author::Gateway(id) if id == self.id => self.in_flight.remove(&executed.serial),
+            Author::Gateway(id) if id == self.id => {
+                self.in_flight.remove(&executed.serial).map(|it| it.0)
+            }
             Author::Gateway(_) => return Vec::new(), // Its serials are its own.
             Author::Client(_) => self.clients.handle_executed(executed).map(|one| Vec::from([one])),
         };
@@ -161,7 +183,8 @@ impl<T> Gateway<T> {
     /// The state of another replica has replaced this one's, so the outcome of all requests in flight is
     /// unknown. Returns their clients, which will get no receipts.
     pub fn forget_in_flight(&mut self) -> impl Iterator<Item = T> {
-        let in_flight = core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, all)| all);
+        let in_flight =
+            core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, (all, _))| all);
         in_flight.chain(self.clients.forget())
     }
 
@@ -174,14 +197,15 @@ impl<T> Gateway<T> {
     /// Drops all entries, queued or in flight, and returns their clients.
     pub fn forget_all(&mut self) -> impl Iterator<Item = T> {
         let waiting = core::mem::take(&mut self.waiting).into_iter().map(|(client, _)| client);
-        let in_flight = core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, all)| all);
+        let in_flight =
+            core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, (all, _))| all);
         waiting.chain(in_flight).chain(self.clients.forget())
     }
 
     /// Number of queued entries, and of those in flight.
     pub fn depth(&self) -> (usize, usize) {
         let (waiting, in_flight) = self.clients.depth();
-        let entries: usize = self.in_flight.values().map(Vec::len).sum();
+        let entries: usize = self.in_flight.values().map(|it| it.0.len()).sum();
         (waiting + self.waiting.len(), in_flight + entries)
     }
 }

@@ -10,7 +10,8 @@
 //! at a position is the digest of the entry and of the previous head, so a head commits to all entries up to
 //! it. Entries are ordered by the sequence numbers of decided batches; the certificate of a batch proves
 //! which requests it contains. Positions and heads follow from that identically at every replica, and
-//! checkpoint certificates prove them.
+//! checkpoint certificates prove them. Third parties get proofs from the [`Tree`]. A [`Change`] hands the
+//! ledger over to other replicas.
 //!
 //! Replicas only accept requests that are signed, either by the node that received the entries from its
 //! clients (the *gateway*), or by the client itself. So a malicious replica can only append in its own name.
@@ -25,22 +26,28 @@ extern crate alloc;
 
 mod archive;
 mod catalog;
+mod change;
 mod clients;
 mod decision;
+mod endorsement;
 mod exchange;
 mod gateway;
 mod machine;
 mod request;
 mod serials;
+mod tree;
 mod verifier;
 
 pub use archive::Archived;
 pub use catalog::{Catalog, Extent};
+pub use change::{Change, Epoch, Members};
 pub use clients::SignedEntry;
 pub use decision::{Decision, DecisionError};
+pub use endorsement::{Endorsement, Subject, quorums};
 pub use exchange::Exchange;
 pub use gateway::{AppendError, Gateway, Receipt};
 pub use machine::{Executed, Ledger, Unfit, chain};
 pub use request::{Author, Request};
 pub use serials::Stale;
+pub use tree::{Leaves, Tree, leaf};
 pub use verifier::{Fault, Flaw, Verifier};

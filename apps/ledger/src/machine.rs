@@ -1,26 +1,30 @@
 //! The ledger's state machine, which executes decided batches.
 
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{Codec, DecodeError, Reader, Writer, ensure};
 use base::{NodeId, limits};
 use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
 
+use crate::change::{Change, Epoch};
 use crate::decision::Decision;
 use crate::request::{Author, Request};
 use crate::serials::{Serials, Stale};
 
-/// Format version of snapshots.
+/// Format version of snapshots while the founders are the replicas, and later.
 const VERSION: u8 = 2;
+const VERSION_WITH_EPOCH: u8 = 3;
 
 /// The state of the ledger after a number of batches: the end of the hash chain, and which requests of each
 /// author were executed. It does not contain the entries, only the head that commits to them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ledger {
     keyring: Keyring,
+    epoch: Option<Arc<Epoch>>,
     applied: Sequence,
     length: u64,
     head: Digest,
@@ -63,6 +67,8 @@ pub struct Executed {
     pub index: usize,
     /// The position of its first entry.
     pub first: u64,
+    /// The head before that.
+    pub previous: Digest,
     /// The heads after each of its entries.
     pub heads: Vec<Digest>,
 }
@@ -72,7 +78,7 @@ impl Ledger {
     pub fn new(keyring: Keyring) -> Ledger {
         let (applied, head) = (Sequence(0), Digest::default());
         let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
-        Ledger { keyring, applied, length: 0, head, gateways, clients }
+        Ledger { keyring, epoch: None, applied, length: 0, head, gateways, clients }
     }
 
     /// Whether a request with this author and serial would be executed now.
@@ -92,7 +98,17 @@ impl Ledger {
         }
     }
 
-    /// The public keys of the group.
+    /// The epoch of the next batch, unless it is that of the founders.
+    pub fn epoch(&self) -> Option<&Arc<Epoch>> {
+        self.epoch.as_ref()
+    }
+
+    /// The last batch of earlier epochs.
+    pub fn base(&self) -> Sequence {
+        self.epoch.as_ref().map_or(Sequence(0), |epoch| epoch.after)
+    }
+
+    /// The public keys of the group that decides the next batch.
     pub fn keyring(&self) -> &Keyring {
         &self.keyring
     }
@@ -118,15 +134,37 @@ impl Ledger {
     /// # Panics
     /// If this is not the next batch.
     pub fn apply(&mut self, sequence: Sequence, batch: &Batch) -> Vec<Executed> {
+        self.apply_trusting(sequence, batch, &|_| false)
+    }
+
+    /// Like [`Ledger::apply`], if the caller knows which requests have been verified, by their digests.
+    ///
+    /// # Panics
+    /// If this is not the next batch.
+    pub fn apply_trusting(
+        &mut self,
+        sequence: Sequence,
+        batch: &Batch,
+        is_verified: &dyn Fn(&Digest) -> bool,
+    ) -> Vec<Executed> {
         assert_eq!(sequence, self.applied.next(), "batches are executed in order");
         self.applied = sequence;
-        let requests = batch.requests().iter().enumerate();
-        requests
-            .filter_map(|(index, bytes)| {
-                let request = Request::open(bytes, &self.keyring)?;
-                self.execute(index, request)
-            })
-            .collect()
+        let mut executed = Vec::new();
+        for (index, (bytes, digest)) in batch.requests().iter().zip(batch.digests()).enumerate() {
+            let request = match is_verified(digest) {
+                true => Request::read(bytes).ok(),
+                false => Request::open(bytes, &self.keyring),
+            };
+            executed.extend(request.and_then(|request| self.execute(index, request)));
+        }
+        if let Some((keyring, change)) = Change::find(batch, &self.keyring) {
+            let epoch =
+                Epoch { number: keyring.epoch(), after: sequence, entries: self.length, change };
+            (self.keyring, self.epoch) = (keyring, Some(Arc::new(epoch)));
+            // Their signatures name the group, so none of their requests can come again.
+            self.gateways.clear();
+        }
+        executed
     }
 
     /// Like [`Ledger::apply`], for a batch of which all requests were executed when it was decided: their
@@ -135,12 +173,7 @@ impl Ledger {
     /// # Panics
     /// If this is not the next batch.
     pub fn replay(&mut self, sequence: Sequence, batch: &Batch) -> Vec<Executed> {
-        assert_eq!(sequence, self.applied.next(), "batches are executed in order");
-        self.applied = sequence;
-        let requests = batch.requests().iter().enumerate();
-        requests
-            .filter_map(|(index, bytes)| self.execute(index, Request::read(bytes).ok()?))
-            .collect()
+        self.apply_trusting(sequence, batch, &|_| true)
     }
 
     /// Executes the next decision of an entry log, with [`Ledger::replay`] if it `is_clean`.
@@ -160,9 +193,9 @@ impl Ledger {
             Author::Client(key) => self.clients.entry(key).or_default(),
         };
         serials.admit(serial);
-        let first = self.length + 1;
+        let (first, previous) = (self.length + 1, self.head);
         let heads = entries.iter().map(|entry| self.append(author, entry)).collect();
-        Some(Executed { author, serial, index, first, heads })
+        Some(Executed { author, serial, index, first, previous, heads })
     }
 
     fn append(&mut self, author: Author, entry: &[u8]) -> Digest {
@@ -176,7 +209,9 @@ impl Ledger {
     pub fn snapshot(&self) -> Bytes {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
-        writer.u8(VERSION).u64(self.applied.0).u64(self.length);
+        writer.u8(if self.epoch.is_some() { VERSION_WITH_EPOCH } else { VERSION });
+        self.epoch.iter().for_each(|epoch| epoch.write(&mut writer));
+        writer.u64(self.applied.0).u64(self.length);
         self.head.encode(&mut writer);
         writer.u16(u16::try_from(self.gateways.len()).expect("there are at most 32 gateways"));
         for (gateway, serials) in &self.gateways {
@@ -189,13 +224,21 @@ impl Ledger {
         bytes.into()
     }
 
-    /// Restores a ledger from a snapshot.
+    /// Restores a ledger from a snapshot, given the keyring of its epoch or of an earlier one.
     ///
     /// # Errors
     /// If the snapshot is invalid.
     pub fn restore(bytes: &[u8], keyring: Keyring) -> Result<Ledger, DecodeError> {
         let mut reader = Reader::new(bytes);
-        ensure(reader.u8()? == VERSION)?;
+        let (keyring, epoch) = match reader.u8()? {
+            VERSION if keyring.epoch() == 0 => (keyring, None),
+            VERSION_WITH_EPOCH => {
+                let epoch = Epoch::read(&mut reader)?;
+                let keyring = epoch.change.members.keyring(&keyring, epoch.number);
+                (keyring.ok_or(DecodeError)?, Some(Arc::new(epoch)))
+            }
+            _ => return Err(DecodeError),
+        };
         let (applied, length) = (Sequence(reader.u64()?), reader.u64()?);
         let head = Digest::decode(&mut reader)?;
         let gateways = serials(&mut reader, limits::BFT_REPLICAS_MAX, |reader| {
@@ -205,7 +248,7 @@ impl Ledger {
             reader.bytes(KEY_BYTES)?.try_into().map_err(|_| DecodeError)
         })?;
         reader.finish()?;
-        Ok(Ledger { keyring, applied, length, head, gateways, clients })
+        Ok(Ledger { keyring, epoch, applied, length, head, gateways, clients })
     }
 }
 

@@ -6,9 +6,9 @@
 //! ```
 //! Both are followed by a signature (64 bytes); numbers are little-endian.
 //!
-//! A client signs these 89 bytes: `cot-led` and a byte 1, the group's digest (32, shown by `bft status`), a
+//! A client signs these 89 bytes: `cot-led` and a byte 1, the founding group (32, shown by `bft status`), a
 //! byte 2, eight zero bytes, the sequence (u64), and the SHA-256 of the entry. A gateway signs the same, but
-//! with a byte 1 instead of the 2, and the SHA-256 of the request without its signature.
+//! with the current group, a byte 1 instead of the 2, and the SHA-256 of the request without its signature.
 
 use alloc::vec::Vec;
 
@@ -20,7 +20,7 @@ use crypto::{
 };
 
 /// Identifies the protocol and its version in all signed statements.
-const PROTOCOL: [u8; 8] = *b"cot-led\x01";
+pub(crate) const PROTOCOL: [u8; 8] = *b"cot-led\x01";
 /// The kinds of statements: by a gateway, and by a client.
 const APPEND: u8 = 1;
 const CLIENT: u8 = 2;
@@ -82,13 +82,13 @@ impl Request {
 
     /// The statement that the author signs; `unsigned` is the encoded request without its signature.
     fn statement(&self, keyring: &Keyring, unsigned: &[u8]) -> Statement {
-        let (phase, signed) = match self.author {
-            Author::Gateway(_) => (APPEND, unsigned),
-            Author::Client(_) => (CLIENT, &self.entries[0][..]),
+        let (phase, group, signed) = match self.author {
+            Author::Gateway(_) => (APPEND, keyring.group(), unsigned),
+            Author::Client(_) => (CLIENT, keyring.founding_group(), &self.entries[0][..]),
         };
         Statement {
             protocol: PROTOCOL,
-            group: keyring.group(),
+            group,
             phase,
             view: 0,
             sequence: self.serial,

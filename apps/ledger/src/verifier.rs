@@ -1,4 +1,4 @@
-//! Verifies the entry log of a node; this only needs the public keys of the group.
+//! Verifies the entry log of a node; this only needs the public keys of the founders.
 //!
 //! It verifies more than a node does at startup: that every decision has a valid certificate and follows the
 //! previous one, that every request is signed by its author, and that the resulting state, including the head
@@ -8,7 +8,7 @@
 use alloc::collections::BTreeMap;
 
 use base::limits;
-use bft::{CertificateError, PhaseState, QuorumCertificate, Quorums, Sequence};
+use bft::{CertificateError, PhaseState, QuorumCertificate, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Keyring};
 
@@ -61,17 +61,16 @@ pub struct Fault {
 #[derive(Clone, Debug)]
 pub struct Verifier {
     ledger: Ledger,
-    quorums: Quorums,
     states: BTreeMap<Sequence, Digest>,
     checkpoints: u64,
     absent: u64,
 }
 
 impl Verifier {
-    /// A verifier for the ledger of this group, before its first record.
-    pub fn new(keyring: Keyring, quorums: Quorums) -> Verifier {
+    /// A verifier for the ledger of these founders, before its first record.
+    pub fn new(keyring: Keyring) -> Verifier {
         let (ledger, states) = (Ledger::new(keyring), BTreeMap::new());
-        Verifier { ledger, quorums, states, checkpoints: 0, absent: 0 }
+        Verifier { ledger, states, checkpoints: 0, absent: 0 }
     }
 
     /// The verified part of the ledger.
@@ -114,7 +113,7 @@ impl Verifier {
         if block != next {
             return Err(self.fault(next, Flaw::Order));
         }
-        let verified = decision.verify(self.ledger.keyring(), self.quorums);
+        let verified = decision.verify(self.ledger.keyring());
         verified.map_err(|error| self.fault(block, Flaw::Decision(error)))?;
         let before = self.ledger.clone();
         let executed = self.ledger.apply(block, &decision.batch);
@@ -159,7 +158,9 @@ impl Verifier {
 
     fn verify_state(&self, proof: &QuorumCertificate) -> Result<(), Fault> {
         let verified = match proof.phase {
-            PhaseState::Checkpoint => proof.verify(self.ledger.keyring(), self.quorums),
+            PhaseState::Checkpoint => {
+                proof.verify(self.ledger.keyring(), crate::quorums(self.ledger.keyring()))
+            }
             PhaseState::PrePrepare | PhaseState::Prepare | PhaseState::Commit => {
                 Err(CertificateError::Phase)
             }
@@ -184,15 +185,11 @@ mod tests {
     use alloc::sync::Arc;
     use alloc::vec::Vec;
 
-    use bft::{Batch, FaultBound, ViewNumber, VoterSet};
+    use bft::{Batch, ViewNumber, VoterSet};
     use crypto::{Signature, Statement};
 
     use super::*;
     use crate::request::tests::{key, keyring, of_client, request};
-
-    fn quorums() -> Quorums {
-        Quorums::of(4, FaultBound::Quarter).unwrap()
-    }
 
     /// A certificate signed by three of four replicas.
     fn certify(phase: PhaseState, sequence: u64, digest: Digest) -> Arc<QuorumCertificate> {
@@ -234,7 +231,7 @@ mod tests {
     }
 
     fn verify(log: &[(u8, Bytes)]) -> Result<Verifier, Fault> {
-        let mut verifier = Verifier::new(keyring(), quorums());
+        let mut verifier = Verifier::new(keyring());
         log.iter().try_for_each(|(kind, bytes)| verifier.take(*kind, bytes))?;
         Ok(verifier)
     }
@@ -252,7 +249,7 @@ mod tests {
         let members = (5..=8).map(|one| (crate::request::tests::id(one), key(one).verifying_key()));
         let others = Keyring::new(base::ClusterId(7), 0, members.collect()).unwrap();
         let (kind, bytes) = log[0].encode();
-        let fault = Verifier::new(others, quorums()).take(kind, &bytes).unwrap_err();
+        let fault = Verifier::new(others).take(kind, &bytes).unwrap_err();
         assert_eq!(fault.block, Sequence(1));
         assert!(matches!(fault.flaw, Flaw::Decision(_)), "{fault}");
     }

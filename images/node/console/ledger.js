@@ -36,6 +36,7 @@ export function ledger() {
   return when(read("/v1/ledger"), (status) => {
     if (status.state === "off")
       return empty(`Node ${status.id} takes no part in the ledger: ${status.reason}`);
+    if (status.primary === null) return empty(`Node ${status.id} is not a replica now: ${status.state}`);
     const verification = when(read("/v1/ledger/verify"), (report) => verified(report, status));
     return [
       h("dl.tiles", {}, [
@@ -79,6 +80,7 @@ function copy(status) {
   const used = `${bytes(status.disk_bytes_used)} of ${bytes(status.disk_bytes)}`;
   return facts({
     State: [badge(status.state), " ", status.reason],
+    Replicas: `${status.members} (epoch ${status.epoch})`,
     "Stored entries": status.stored,
     "Missing blocks": status.missing_blocks > 0 && count(status.missing_blocks),
     "Damaged records": status.damaged_records > 0 && count(status.damaged_records),

@@ -25,7 +25,7 @@ pub struct Hardware {
     pub memory_bytes: usize,
     /// The partitions of services that the disk has, even of those that this node does not run.
     pub volumes: Vec<Volume>,
-    /// Its keys, if it is a founder that was given some.
+    /// Its keys, if it was given some.
     pub identity: Option<Identity>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
@@ -84,10 +84,11 @@ impl Hardware {
         probe: &Probe,
         prng: &mut Prng,
     ) -> Result<Services, Stop> {
-        let mut identity = self.identity.take();
-        if memory.key_tables > 0 {
-            identity = identity.map(|it| Identity { keyring: it.keyring.with_tables(), ..it });
-        }
+        let table_bytes = memory.key_table_bytes_max();
+        let mut identity = self
+            .identity
+            .take()
+            .map(|it| Identity { keyring: it.keyring.with_tables_up_to(table_bytes), ..it });
         Services::start(settings.tracing.collector.is_some(), |service| {
             (service.start)(Start {
                 id: settings.id,

@@ -147,6 +147,12 @@ impl MemoryPlan {
         bytes(self.extra) + if service.signs { self.key_tables } else { 0 }
     }
 
+    /// What the tables of keys may take. The signing service then queues fewer messages.
+    pub(crate) fn key_table_bytes_max(&self) -> usize {
+        let signers = SERVICES.iter().filter(|service| service.signs);
+        signers.map(|service| self.own_bytes(service) - 2 * limits::BFT_BATCH_MAX_BYTES).sum()
+    }
+
     pub(crate) fn sizes(&self) -> MemorySizes {
         MemorySizes {
             extra_bytes: self.extra,

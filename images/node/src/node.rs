@@ -9,7 +9,7 @@ use kv::service::ClientId;
 use kv::{KvMachine, KvService};
 use pool::Frame;
 use replica::admission::AdmissionState;
-use replica::members::Founders;
+use replica::members::LedgerGroup;
 use replica::{ReplicatedLog, Signed, SnapshotCounts};
 use service::{Identity, Nic, RequestId, Service, Stop};
 use sessions::Timekeeper;
@@ -79,6 +79,8 @@ pub struct Node {
     timekeeper: Timekeeper,
     /// What services were last told by [`service::Event::Date`].
     origin_unix_nanos: u64,
+    /// The same for [`service::Event::OwnDate`].
+    own_origin_unix_nanos: u64,
     observer: CommandObserver,
     incoming: Incoming,
     lending: store_memory::Lending,
@@ -165,8 +167,8 @@ impl Node {
         let config = replica::Config {
             raft,
             beginning: settings.beginning.clone(),
-            founders: Founders(
-                hardware.identity.as_ref().map(Identity::founders).unwrap_or_default(),
+            ledger_group: LedgerGroup(
+                hardware.identity.as_ref().map(|it| it.keyring.nodes()).unwrap_or_default(),
             ),
             cluster: settings.cluster,
             seed: prng.next_u64(),
@@ -198,6 +200,7 @@ impl Node {
             replica: ReplicatedLog::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
             timekeeper: Timekeeper::new(settings.id, settings.wall_ms, now),
+            own_origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             observer: CommandObserver::new(probe.clone()),
             incoming: Incoming::default(),
@@ -348,6 +351,11 @@ impl Node {
     /// The Raft node, once the disk has been read.
     pub fn raft(&self) -> Option<&raft::RaftNode> {
         self.replica.member().map(|member| &member.raft)
+    }
+
+    /// What it knows about the members, once it has read its disk.
+    pub fn members(&self) -> Option<&replica::members::Members> {
+        Some(&self.replica.member()?.members)
     }
 
     /// Whether this start may take part in consensus.

@@ -33,6 +33,7 @@ pub(crate) const SERVICES: &[&Definition] = &[
 pub(crate) const VERSION: u32 = {
     assert!(mesh_service::VERSION >= replica::members::VERSION);
     assert!(containers_service::VERSION >= mesh_service::VERSION);
+    assert!(containers_service::VERSION >= ledger_service::VERSION);
     let (mut newest, mut service) = (containers_service::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine

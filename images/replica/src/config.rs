@@ -7,7 +7,7 @@ use base::{ClusterId, Faults, LogIndex, NodeId};
 use telemetry::Probe;
 
 use crate::Signed;
-use crate::members::Founders;
+use crate::members::LedgerGroup;
 
 /// Configuration of a replica.
 #[derive(Clone, Debug)]
@@ -16,8 +16,8 @@ pub struct Config {
     pub raft: raft::Config,
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
-    /// The nodes that have an identity, if this one does.
-    pub founders: Founders,
+    /// The replicas of the ledger, if this node has an identity.
+    pub ledger_group: LedgerGroup,
     /// The cluster.
     pub cluster: ClusterId,
     /// Determines all randomness.

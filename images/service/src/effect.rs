@@ -51,6 +51,8 @@ pub enum Effect {
     /// The service has this many durable records of what it has signed with the node's identity; `None` if it
     /// cannot run. The node does not ask for admission before it knows.
     Signed(Option<u64>),
+    /// These nodes sign from now on. Removals must leave a quorum of them.
+    Signers(Vec<NodeId>),
     /// Cause one [`Event::Slice`](crate::Event::Slice) when the node has done its own work. The service must
     /// not ask again until then.
     WantSlice,

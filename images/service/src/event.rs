@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::any::Any;
 
 use base::{Instant, NodeId};
@@ -9,6 +10,17 @@ use block::BlockCompletion;
 use bytes::Bytes;
 
 use crate::{Datagram, RequestId, Slice, Stream, StreamId, Streams};
+
+/// The committed membership of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Roster {
+    /// The voters, in ascending order.
+    pub voters: Vec<NodeId>,
+    /// The nodes that were removed.
+    pub retired: Vec<NodeId>,
+    /// The version that all members support.
+    pub version: u32,
+}
 
 /// Something that has happened, other than a request or the outcome of an effect.
 pub enum Event<'a> {
@@ -23,6 +35,8 @@ pub enum Event<'a> {
     Disk(BlockCompletion),
     /// These are the other nodes of the cluster from now on.
     Peers(&'a BTreeSet<NodeId>),
+    /// The membership may have changed.
+    Roster(&'a Roster),
     /// This node knows another leader, or none.
     Leader(Option<NodeId>),
     /// The network reports that this node is gone. The report may be wrong.
@@ -37,6 +51,8 @@ pub enum Event<'a> {
     /// The date has changed by more than a second, in either direction: [`Instant::ORIGIN`] is now this many
     /// nanoseconds after the beginning of 1970.
     Date(u64),
+    /// The same by this machine's own clock, which other nodes cannot influence.
+    OwnDate(u64),
     /// A UDP datagram has arrived at a port of the service. Its sender may be forged.
     Datagram(Datagram),
     /// The service has this many bytes of [spare memory](crate::Resource::SpareMemory) from now on. If that

@@ -1,8 +1,9 @@
-//! The identity of a founding node: its secret key, and the public keys of all founders.
+//! The identity of a node: its secret key, and the public keys of all founders.
 //!
 //! Both are passed to the machine as a file, because anybody can read the kernel command line. Its format:
 //! the secret key (32 bytes), the number of members (2), and for each member, in ascending order, its node ID
-//! (2) and public key (32). All numbers are little-endian.
+//! (2) and public key (32). All numbers are little-endian. If the node is no founder, its invitation to the
+//! ledger follows.
 
 use alloc::vec::Vec;
 
@@ -14,10 +15,9 @@ use crypto::{KEY_BYTES, KeyError, Keyring, KeyringError, SigningKey, VerifyingKe
 #[derive(Debug)]
 pub struct Identity {
     /// Signs messages between replicas, and the requests of this node's gateway.
-    pub keys: [SigningKey; 2],
-    /// Signs false messages in adversary mode.
-    #[cfg(feature = "adversary")]
-    pub adversary_key: SigningKey,
+    pub key: SigningKey,
+    /// The invitation, which is not verified yet; empty for a founder.
+    pub invitation: Vec<u8>,
     /// The public keys of all founders.
     pub keyring: Keyring,
 }
@@ -40,24 +40,19 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// The membership is fixed, so there is only one epoch.
+    /// The epoch of the founders.
     pub const EPOCH: u64 = 0;
     /// Maximum size of an identity file.
-    pub const FILE_MAX_BYTES: usize = KEY_BYTES + 2 + limits::BFT_REPLICAS_MAX * (2 + KEY_BYTES);
+    pub const FILE_MAX_BYTES: usize =
+        KEY_BYTES + 3 + limits::BFT_REPLICAS_MAX * (4 + KEY_BYTES + crypto::SIGNATURE_BYTES);
 
-    /// The memory with which this replica would verify signatures faster, in bytes. Small groups have too few
-    /// of them for that to matter.
+    /// The memory to set aside so that this replica verifies signatures faster, in bytes.
     pub fn table_bytes(&self) -> usize {
         if self.keyring.size() >= limits::BFT_TABLES_FROM_REPLICAS {
             self.keyring.table_bytes()
         } else {
             0
         }
-    }
-
-    /// The nodes of the group.
-    pub fn founders(&self) -> Vec<NodeId> {
-        (0..self.keyring.size()).filter_map(|slot| self.keyring.member(slot)).collect()
     }
 
     /// Reads the identity of node `id` from a file. The secret key in `file` is zeroised in any case.
@@ -71,11 +66,8 @@ impl Identity {
     ) -> Result<Identity, IdentityError> {
         let (secret, rest) =
             file.split_first_chunk_mut::<KEY_BYTES>().ok_or(IdentityError::Malformed)?;
-        let mut copy = *secret;
-        #[cfg(feature = "adversary")]
-        let adversary_key = SigningKey::take(&mut secret.clone());
-        let keys = [SigningKey::take(secret), SigningKey::take(&mut copy)];
-        let listed = listed(rest).map_err(|DecodeError| IdentityError::Malformed)?;
+        let (key, mut reader) = (SigningKey::take(secret), Reader::new(rest));
+        let listed = listed(&mut reader).map_err(|DecodeError| IdentityError::Malformed)?;
         let admit = |(id, bytes): (NodeId, [u8; KEY_BYTES])| {
             let key = VerifyingKey::from_bytes(&bytes);
             Ok((id, key.map_err(|error| IdentityError::Key(id, error))?))
@@ -84,28 +76,23 @@ impl Identity {
         let keyring =
             Keyring::new(cluster, Self::EPOCH, members).map_err(IdentityError::Keyring)?;
         let listed = keyring.slot(id).and_then(|slot| keyring.key(slot));
-        if listed != Some(&keys[0].verifying_key()) {
-            return Err(IdentityError::NotMine(id));
+        let invitation = reader.rest().to_vec();
+        match (listed, invitation.is_empty()) {
+            (Some(listed), _) if *listed != key.verifying_key() => Err(IdentityError::NotMine(id)),
+            (None, true) => Err(IdentityError::NotMine(id)),
+            (Some(_), false) => Err(IdentityError::Malformed),
+            _ => Ok(Identity { key, invitation, keyring }),
         }
-        Ok(Identity {
-            keys,
-            #[cfg(feature = "adversary")]
-            adversary_key,
-            keyring,
-        })
     }
 }
 
-fn listed(bytes: &[u8]) -> Result<Vec<(NodeId, [u8; KEY_BYTES])>, DecodeError> {
-    let mut reader = Reader::new(bytes);
+fn listed(reader: &mut Reader<'_>) -> Result<Vec<(NodeId, [u8; KEY_BYTES])>, DecodeError> {
     let count = usize::from(reader.u16()?);
     let member = |reader: &mut Reader<'_>| {
         let id = reader.node_id()?;
         Ok((id, reader.bytes(KEY_BYTES)?.try_into().map_err(|_| DecodeError)?))
     };
-    let members = (0..count).map(|_| member(&mut reader)).collect::<Result<_, _>>()?;
-    reader.finish()?;
-    Ok(members)
+    (0..count).map(|_| member(reader)).collect()
 }
 
 #[cfg(test)]

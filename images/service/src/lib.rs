@@ -15,6 +15,7 @@ mod event;
 mod identity;
 mod local;
 mod offer;
+pub mod query;
 mod request;
 mod response;
 mod slice;
@@ -33,7 +34,7 @@ pub use definition::{Account, Definition, DiskLayout, VolumeDefinition};
 pub use effect::{
     Call, CollectMetrics, Delivery, Effect, Loan, Outcome, Owner, Resource, StreamAction, Ticket,
 };
-pub use event::Event;
+pub use event::{Event, Roster};
 pub use identity::{Identity, IdentityError};
 pub use local::LocalStreams;
 pub use net::host::Datagram;

@@ -71,6 +71,11 @@ impl Disk {
         Some(BlockCompletion { tag, operation, buffer, result: Ok(()) })
     }
 
+    /// The durable content of a sector.
+    pub fn sector(&mut self, at: u64) -> &mut [u8; SECTOR_BYTES] {
+        self.durable.entry(at).or_insert([0; SECTOR_BYTES])
+    }
+
     /// Corrupts all sectors of a partition that contain these bytes, and returns their number.
     pub fn corrupt(&mut self, partition: Partition, bytes: &[u8]) -> usize {
         let index =

@@ -31,6 +31,8 @@ pub struct Audit {
     pub chain: Verified,
     /// The positions of the verified entries that the disk contains.
     pub stored: Vec<Range<u64>>,
+    /// The verified changes of the replicas.
+    pub epochs: Vec<std::sync::Arc<ledger::Epoch>>,
     /// Damage that recovery could repair.
     pub remarks: Remarks,
     /// The first problem, if not everything is valid.
@@ -55,6 +57,7 @@ impl Audit {
             checkpoints: verifier.checkpoints(),
             absent: verifier.absent(),
         };
+        self.epochs.clone_from(&chain.epochs);
         (self.summary, self.proof) = (Some(chain.summary()), chain.proof().map(String::from));
     }
 }
@@ -160,7 +163,7 @@ pub fn audit_disk(
     let mut audit = Audit::default();
     let result = find_ledger(disk, keys).and_then(|(part, Owner { node, cluster, .. })| {
         audit.owner = Some((node, cluster));
-        let (chain, mut disk) = (Chain::new(keys, wanted)?, Overlay::new(disk, disk.sectors()));
+        let (chain, mut disk) = (Chain::new(keys, wanted), Overlay::new(disk, disk.sectors()));
         let log = Log::open(&mut disk, Location::of_part((cluster, node), part))?;
         verify_log(log, chain, &mut audit, progress)
     });
@@ -173,11 +176,9 @@ pub fn audit_disk(
 }
 
 /// Verifies the file of a ledger that has ended, and looks for the entry at the position `wanted`.
-///
-/// # Errors
-/// If the keys are not those of a ledger. Problems in the file are part of the result.
-pub fn audit_file(file: &mut dyn Read, keys: &Keys, wanted: Option<u64>) -> anyhow::Result<Audit> {
-    let (mut chain, mut count) = (Chain::new(keys, wanted)?, 0);
+/// Problems in the file are part of the result.
+pub fn audit_file(file: &mut dyn Read, keys: &Keys, wanted: Option<u64>) -> Audit {
+    let (mut chain, mut count) = (Chain::new(keys, wanted), 0);
     let result = Records::open(BufReader::new(file)).and_then(|mut records| {
         while let Some((kind, payload)) = records.read()? {
             let index = LogIndex(count + 1);
@@ -188,24 +189,23 @@ pub fn audit_file(file: &mut dyn Read, keys: &Keys, wanted: Option<u64>) -> anyh
     });
     let mut audit = Audit { flaw: result.err().map(Flaw::of_error), ..Audit::default() };
     audit.update(&chain, count);
-    Ok(audit)
+    audit
 }
 
-/// The partition with the entries, and its owner, who must be one of the members.
+/// The partition with the entries, and its owner, who must be of this cluster.
 fn find_ledger(disk: &dyn Device, keys: &Keys) -> anyhow::Result<(Part, Owner)> {
     let front = read(disk, 0, Region::FRONT_SECTORS.into())?;
-    let fits = |region: &Region| region.partitions().iter().all(|it| it.end() <= disk.sectors());
+    let fits =
+        |region: &Region| region.clone().partitions().iter().all(|it| it.end() <= disk.sectors());
     let region = Region::find(&front, disk.sectors(), true).filter(fits);
     let [_, part] = region.with_context(|| no_ledger(disk, &front))?.parts();
     let owner = anatomy::owner(&read(disk, part.first(), anatomy::FRONT_SECTORS)?);
     let owner = owner.with_context(|| no_ledger(disk, &front))?;
-    let (node, cluster, expected) = (owner.node, owner.cluster, keys.cluster);
+    let (cluster, expected) = (owner.cluster, keys.cluster);
     ensure!(
         cluster == expected,
         "the disk belongs to cluster {cluster}, but the keys belong to {expected}"
     );
-    let has_key = keys.keyring.slot(node).is_some();
-    ensure!(has_key, "the disk belongs to node {node}, which has no key in the key file");
     Ok((part, owner))
 }
 

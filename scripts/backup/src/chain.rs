@@ -1,9 +1,10 @@
 //! Verifies a ledger, finds entries in it, and reads its reference to the ledger before.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ledger::{Archived, Author, Decision, Fault, Ledger, Request, Verifier};
+use ledger::{Archived, Author, Decision, Epoch, Fault, Ledger, Request, Verifier};
 use ledger_service::entry_proof;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +54,8 @@ impl Link {
 pub struct Chain {
     keys: Keys,
     verifier: Verifier,
+    /// The verified changes of the replicas.
+    pub(crate) epochs: Vec<Arc<Epoch>>,
     previous: Option<Link>,
     gaps: Vec<[u64; 2]>,
     /// The position of the entry that is looked for, and its proof.
@@ -62,13 +65,10 @@ pub struct Chain {
 
 impl Chain {
     /// A chain before its first record, which looks for the entry at the position `wanted`.
-    ///
-    /// # Errors
-    /// If the keys are not those of a ledger.
-    pub fn new(keys: &Keys, wanted: Option<u64>) -> anyhow::Result<Chain> {
-        let verifier = Verifier::new(keys.keyring.clone(), keys.quorums()?);
+    pub fn new(keys: &Keys, wanted: Option<u64>) -> Chain {
+        let verifier = Verifier::new(keys.keyring.clone());
         let (keys, gaps) = (keys.clone(), Vec::new());
-        Ok(Chain { keys, verifier, previous: None, gaps, wanted, proof: None })
+        Chain { keys, verifier, epochs: Vec::new(), previous: None, gaps, wanted, proof: None }
     }
 
     /// Verifies the file of a ledger that has ended.
@@ -76,7 +76,7 @@ impl Chain {
     /// # Errors
     /// If something in it does not verify.
     pub fn of_archive(keys: &Keys, file: impl Read) -> anyhow::Result<Chain> {
-        let (mut chain, mut records) = (Chain::new(keys, None)?, Records::open(file)?);
+        let (mut chain, mut records) = (Chain::new(keys, None), Records::open(file)?);
         while let Some((kind, payload)) = records.read()? {
             chain.take(kind, &payload)?;
         }
@@ -92,6 +92,9 @@ impl Chain {
         let is_ahead = self.wanted.is_some_and(|position| position > length);
         let before = is_ahead.then(|| self.verifier.ledger().clone());
         self.verifier.take(kind, payload)?;
+        let epoch =
+            self.verifier.ledger().epoch().filter(|it| it.number > self.epochs.len() as u64);
+        self.epochs.extend(epoch.cloned());
         let after = self.verifier.ledger().length();
         match Archived::decode(kind, payload) {
             Ok(Archived::Decision { decision, is_clean }) => {
@@ -135,13 +138,9 @@ impl Chain {
 
 /// The proof of the entry at a position, which this decision adds to this ledger.
 fn prove(mut ledger: Ledger, decision: &Decision, position: u64) -> Option<String> {
+    let keyring = ledger.keyring().clone();
     let executed = ledger.apply(decision.certificate.sequence, &decision.batch);
     let request = executed.iter().rfind(|request| request.first <= position)?;
     let at = (position - request.first) as usize;
-    entry_proof(
-        ledger.keyring(),
-        decision,
-        (request.index, at),
-        (position, *request.heads.get(at)?),
-    )
+    entry_proof(&keyring, decision, (request.index, at), (position, *request.heads.get(at)?))
 }

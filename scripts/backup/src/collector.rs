@@ -1,6 +1,6 @@
 //! Collects a backup from the disks of a cluster, and writes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, Write};
 
 use base::{ClusterId, NodeId, Term};
@@ -38,9 +38,8 @@ pub struct Collector<S> {
     spool: Spool<S>,
     images: BTreeMap<Digest, Span>,
     ledger: Option<Merger>,
-    /// The founders whose votes were read, and the last batch that the first of them have voted for.
-    witnesses: BTreeSet<NodeId>,
-    last_vote: u64,
+    /// The nodes whose votes were read, in that order, with the epoch and the batch of their last.
+    votes: Vec<(NodeId, (u64, u64))>,
     /// The ledgers of the clusters from which this one descends, the oldest first.
     earlier: Vec<(LedgerSummary, Box<dyn Read>)>,
     /// Losses that only the caller knows, and earlier ledgers that are damaged.
@@ -49,37 +48,42 @@ pub struct Collector<S> {
 
 impl<S: Read + Write + Seek> Collector<S> {
     /// Begins with the state of one disk.
-    ///
-    /// # Errors
-    /// If the keys are not those of a ledger.
-    pub fn new(origin: Origin, replayed: Replayed, spool: S) -> anyhow::Result<Collector<S>> {
-        Ok(Collector {
-            ledger: origin.keys.clone().map(Merger::new).transpose()?,
+    pub fn new(origin: Origin, replayed: Replayed, spool: S) -> Collector<S> {
+        Collector {
+            ledger: origin.keys.clone().map(Merger::new),
             origin,
             state: replayed.state,
             term: replayed.term,
             spool: Spool(spool),
             images: BTreeMap::new(),
-            witnesses: BTreeSet::new(),
-            last_vote: 0,
+            votes: Vec::new(),
             earlier: Vec::new(),
             noted: Vec::new(),
-        })
+        }
     }
 
-    /// Whether the disk of this node may have something that is still needed.
-    pub fn wants(&self, node: NodeId) -> bool {
+    /// Whether another disk may have something that is still needed.
+    pub fn wants_more(&self) -> bool {
         let lacks_ledger = |ledger: &Merger| {
             let chain = ledger.select();
-            self.witnesses.len() < ledger.witnesses_needed()
-                || !chain.gaps.is_empty()
-                || chain.last < chain.decided
+            let (votes, needed) = self.witnesses(ledger);
+            votes.len() < needed || !chain.gaps.is_empty() || chain.last < chain.decided
         };
-        !self.missing_images().is_empty() || self.ledger_of(node).is_some_and(lacks_ledger)
+        !self.missing_images().is_empty() || self.ledger.as_ref().is_some_and(lacks_ledger)
     }
 
-    fn ledger_of(&self, node: NodeId) -> Option<&Merger> {
-        self.ledger.as_ref().filter(|ledger| ledger.keys().keyring.slot(node).is_some())
+    /// The last votes of current replicas, and how many of them have one in common with every quorum. Under
+    /// load, every further copy has later votes, which are for entries that the backup need not have.
+    fn witnesses(&self, ledger: &Merger) -> (Vec<u64>, usize) {
+        let group = ledger.group();
+        let needed = group.size() - ledger::quorums(group).quorum() + 1;
+        let votes = self.votes.iter().filter(|(node, _)| group.slot(*node).is_some()).take(needed);
+        (
+            votes
+                .map(|&(_, (epoch, batch))| if epoch < group.epoch() { 0 } else { batch })
+                .collect(),
+            needed,
+        )
     }
 
     /// Takes images and the ledger from the disk of a node.
@@ -91,15 +95,14 @@ impl<S: Read + Write + Seek> Collector<S> {
             self.images.insert(digest, self.spool.put(image)?);
             Ok(())
         })?;
-        let is_founder = self.ledger_of(node).is_some();
-        let Some(ledger) = self.ledger.as_mut().filter(|_| is_founder) else { return Ok(()) };
+        let is_kept =
+            |ledger: &&mut Merger| disk.has_ledger() || ledger.group().slot(node).is_some();
+        let Some(ledger) = self.ledger.as_mut().filter(is_kept) else { return Ok(()) };
         disk.visit_entries(|record| {
             Ok(ledger.add(record.kind, &record.payload, &mut self.spool)?)
         })?;
-        // Under load, every later copy has later votes, which are for entries that the backup need not have.
-        if self.witnesses.len() < ledger.witnesses_needed() && !self.witnesses.contains(&node) {
-            self.last_vote = self.last_vote.max(disk.last_vote()?);
-            self.witnesses.insert(node);
+        if self.votes.iter().all(|it| it.0 != node) {
+            self.votes.push((node, disk.last_vote()?));
         }
         Ok(())
     }
@@ -136,8 +139,8 @@ impl<S: Read + Write + Seek> Collector<S> {
     /// The batch that the ledger should reach, if it does not yet. A node acknowledges an entry before the
     /// decision is on its disk, but only after the votes of a quorum are on theirs.
     pub fn awaited_batch(&self) -> Option<u64> {
-        let chain = self.ledger.as_ref()?.select();
-        (chain.decided < self.last_vote).then_some(self.last_vote)
+        let ledger = self.ledger.as_ref()?;
+        self.witnesses(ledger).0.into_iter().max().filter(|last| ledger.select().decided < *last)
     }
 
     /// What may have been acknowledged, although the disks show no decision, in sentences.
@@ -148,10 +151,11 @@ impl<S: Read + Write + Seek> Collector<S> {
             let batches = batches([ledger.select().decided + 1, last]);
             doubts.push(format!("{batches} of the ledger: proposed, but no disk has the decision"));
         }
-        let (read, needed) = (self.witnesses.len(), ledger.witnesses_needed());
+        let (votes, needed) = self.witnesses(ledger);
+        let read = votes.len();
         if read < needed {
             doubts.push(format!(
-                "the latest entries of the ledger: {read} of its founders' disks could be read, and it takes \
+                "the latest entries of the ledger: {read} of its replicas' disks could be read, and it takes \
                  {needed} to be sure"
             ));
         }

@@ -73,7 +73,8 @@ impl<'a> NodeDisk<'a> {
         );
         let region = Region::find(&front, device.sectors(), false);
         // With the size of the file, the store would move into space that was added since its last start.
-        let ends = region.iter().flat_map(|region| region.partitions()).map(|part| part.end());
+        let ends =
+            region.clone().into_iter().flat_map(Region::partitions).take(2).map(|part| part.end());
         let sectors = ends.fold(table.disk_sectors, u64::max);
         Ok(NodeDisk { device, table, region, sectors })
     }
@@ -88,11 +89,11 @@ impl<'a> NodeDisk<'a> {
     }
 
     fn overlay(&self) -> Overlay<'a> {
-        Overlay::new(self.device, self.sectors)
+        Overlay::new(self.device, self.sectors.max(self.device.sectors()))
     }
 
     fn log_location(&self) -> Location {
-        let others = self.region.iter().flat_map(|region| region.partitions());
+        let others = self.region.clone().into_iter().flat_map(Region::partitions);
         Location::of_log(self.owner(), self.sectors, others.collect())
     }
 
@@ -140,24 +141,33 @@ impl<'a> NodeDisk<'a> {
         Ok(Replayed { state, term: reached.term, snapshot, end, latest_term })
     }
 
+    pub(crate) fn has_ledger(&self) -> bool {
+        self.region.is_some()
+    }
+
     /// Visits the intact records of the ledger's entry log.
     pub(crate) fn visit_entries(
         &self,
         visit: impl FnMut(Record) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let [_, entries] = self.region.context("the disk has no ledger")?.parts();
+        let [_, entries] = self.region.clone().context("the disk has no ledger")?.parts();
         Log::open(&mut self.overlay(), Location::of_part(self.owner(), entries))?.visit(visit)
     }
 
-    /// The highest number of a batch that the node has voted for, or knows to be decided.
+    /// The node's last epoch, and the highest batch of that which it has voted for, or knows to be decided.
     ///
     /// # Errors
     /// If it has no ledger, or its signature log cannot be recovered.
-    pub fn last_vote(&self) -> anyhow::Result<u64> {
-        let [signed, _] = self.region.context("the disk has no ledger")?.parts();
-        let mut last = 0;
+    pub fn last_vote(&self) -> anyhow::Result<(u64, u64)> {
+        let [signed, _] = self.region.clone().context("the disk has no ledger")?.parts();
+        let (mut epoch, mut last) = (0, 0);
         Log::open(&mut self.overlay(), Location::of_part(self.owner(), signed))?.visit(
             |record| {
+                if let Some(next) =
+                    ledger_service::marked_epoch(&record).filter(|next| *next > epoch)
+                {
+                    (epoch, last) = (next, 0);
+                }
                 last = last.max(match bft::Record::decode(&record.payload) {
                     Ok(
                         bft::Record::Accepted { sequence, .. }
@@ -171,7 +181,7 @@ impl<'a> NodeDisk<'a> {
                 Ok(())
             },
         )?;
-        Ok(last)
+        Ok((epoch, last))
     }
 
     /// Visits those of these images of which it has an intact copy.

@@ -223,7 +223,7 @@ fn write_ledger(
 ) -> anyhow::Result<()> {
     let parts = shape.region().into_iter().flat_map(Region::parts);
     for (part, records) in parts.zip([&logs.signed, &logs.entries]) {
-        Log::format(disk, Location::of_part(owner, part))?.fill(records)?;
+        Log::format(disk, Location::of_part(owner, part.clone()))?.fill(records)?;
         let (mut overlay, mut read) = (Overlay::new(disk, shape.disk_sectors), Vec::new());
         Log::open(&mut overlay, Location::of_part(owner, part))?.visit(|record| {
             read.push((record.kind, record.payload));

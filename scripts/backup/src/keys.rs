@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use base::codec::Codec;
 use base::{ClusterId, NodeId};
-use bft::{FaultBound, Quorums};
-use crypto::{Keyring, VerifyingKey};
+use crypto::{Keyring, SigningKey, VerifyingKey};
 use hex::FromHex;
+use ledger::{Endorsement, Subject};
 use node::Identity;
 
-/// The public keys of a ledger's replicas.
+/// The public keys of a ledger's founders.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
     /// Their cluster.
@@ -19,12 +20,27 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The sizes of its quorums.
-    ///
-    /// # Errors
-    /// If there are too few or too many replicas.
-    pub fn quorums(&self) -> anyhow::Result<Quorums> {
-        Ok(Quorums::of(self.keyring.size(), FaultBound::Quarter)?)
+    /// What follows the secret key in the key file of a new node: these keys, and its invitation. `None`
+    /// unless the `signers` are the secret keys of a quorum.
+    pub fn invite(
+        &self,
+        node: NodeId,
+        key: VerifyingKey,
+        signers: &[SigningKey],
+    ) -> Option<Vec<u8>> {
+        let (subject, mut invitation) =
+            (Subject::Invitation(node, key.to_bytes()), Endorsement::default());
+        let mut file = (self.keyring.size() as u16).to_le_bytes().to_vec();
+        for (founder, public) in self.keyring.members() {
+            file.extend((founder, public.to_bytes()).to_bytes());
+            let is_short = invitation.signatures().len() < ledger::quorums(&self.keyring).quorum();
+            if let Some(secret) =
+                signers.iter().find(|it| is_short && it.verifying_key() == *public)
+            {
+                invitation.add(founder, secret.sign(&subject.statement(&self.keyring)));
+            }
+        }
+        invitation.proves(subject, &self.keyring).then(|| [file, invitation.to_bytes()].concat())
     }
 
     /// The keys in hexadecimal, by the numbers of their nodes.

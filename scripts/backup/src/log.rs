@@ -45,7 +45,7 @@ impl Location {
 
     /// One of the ledger's logs.
     pub(crate) fn of_part(owner: (ClusterId, NodeId), part: Part) -> Location {
-        let log = Location::of_log(owner, part.sectors(), Vec::new());
+        let log = Location::of_log(owner, part.sectors(), part.extensions().to_vec());
         Location { first: part.first(), config: Config { has_snapshots: false, ..log.config } }
     }
 }

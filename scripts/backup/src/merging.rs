@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use base::limits::BFT_CHECKPOINT_EVERY;
-use bft::{PhaseState, QuorumCertificate, Quorums};
+use bft::{PhaseState, QuorumCertificate};
 use bytes::Bytes;
-use crypto::Digest;
-use ledger::Archived;
+use crypto::{Digest, Keyring};
+use ledger::{Archived, Change, quorums};
 
 use crate::archive::{ARCHIVE_MAGIC, write_record};
 use crate::chain::Chain;
@@ -39,6 +39,9 @@ impl<S: Read + Write + Seek> Spool<S> {
     }
 }
 
+/// The kind of a record, and where its content is.
+type Spooled = (u8, Span);
+
 /// The kinds of records with the same sequence number, in the order in which they are used.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Rank {
@@ -50,14 +53,19 @@ enum Rank {
 /// The records that have a valid certificate, each once.
 pub(crate) struct Merger {
     keys: Keys,
-    quorums: Quorums,
-    records: BTreeMap<(u64, Rank), (u8, Span)>,
+    /// The founders, and the groups that changes name. One may have lost to another of its epoch.
+    groups: Vec<Keyring>,
+    /// By number, rank and the index of the group that has certified them. With each, the group after it.
+    records: BTreeMap<(u64, Rank, usize), (Spooled, usize)>,
+    /// Records that may be of a group which is not known yet.
+    deferred: Vec<Spooled>,
 }
 
 /// The records that form a chain.
 #[derive(Default)]
 pub(crate) struct Selection {
-    records: Vec<(u8, Span)>,
+    records: Vec<Spooled>,
+    group: usize,
     /// The number of the last batch.
     pub(crate) last: u64,
     /// The first and the last batch of each run that a state replaces.
@@ -67,17 +75,22 @@ pub(crate) struct Selection {
 }
 
 impl Merger {
-    pub(crate) fn new(keys: Keys) -> anyhow::Result<Merger> {
-        Ok(Merger { quorums: keys.quorums()?, keys, records: BTreeMap::new() })
+    pub(crate) fn new(keys: Keys) -> Merger {
+        Merger {
+            groups: vec![keys.keyring.clone()],
+            keys,
+            records: BTreeMap::new(),
+            deferred: Vec::new(),
+        }
     }
 
     pub(crate) fn keys(&self) -> &Keys {
         &self.keys
     }
 
-    /// So many replicas have one in common with every quorum.
-    pub(crate) fn witnesses_needed(&self) -> usize {
-        self.quorums.replicas() - self.quorums.quorum() + 1
+    /// The replicas at the end of the longest chain.
+    pub(crate) fn group(&self) -> &Keyring {
+        &self.groups[self.select().group]
     }
 
     /// Adds a record of an entry log, unless it is known or invalid.
@@ -88,7 +101,7 @@ impl Merger {
         spool: &mut Spool<S>,
     ) -> io::Result<()> {
         let Ok(archived) = Archived::decode(kind, payload) else { return Ok(()) };
-        let key = match &archived {
+        let (number, rank) = match &archived {
             Archived::Decision { decision, .. } => {
                 (decision.certificate.sequence.0, Rank::Decision)
             }
@@ -96,22 +109,46 @@ impl Merger {
             Archived::Checkpoint(certificate) => (certificate.sequence.0, Rank::Checkpoint),
             Archived::Void(_) => return Ok(()),
         };
-        if !self.records.contains_key(&key) && self.is_valid(&archived) {
-            self.records.insert(key, (kind, spool.put(payload)?));
+        let is_known = |group: usize| self.records.contains_key(&(number, rank, group));
+        let is_its =
+            |group: &usize| is_known(*group) || Self::is_valid(&archived, &self.groups[*group]);
+        // Without a change in between, it is of the same group as the record before.
+        let likely = self.records.range(..(number, rank, 0)).next_back().map_or(0, |(_, it)| it.1);
+        let Some(group) = (likely..self.groups.len()).chain(0..likely).find(is_its) else {
+            self.deferred.push((kind, spool.put(payload)?));
+            return Ok(());
+        };
+        if is_known(group) {
+            return Ok(());
+        }
+        let change = match &archived {
+            Archived::Decision { decision, .. } => {
+                Change::find(&decision.batch, &self.groups[group])
+            }
+            _ => None,
+        };
+        let index = |keyring: &Keyring| {
+            self.groups.iter().position(|it| it == keyring).unwrap_or(self.groups.len())
+        };
+        let next = change.as_ref().map_or(group, |(keyring, _)| index(keyring));
+        self.records.insert((number, rank, group), ((kind, spool.put(payload)?), next));
+        if let Some((keyring, _)) = change.filter(|_| next == self.groups.len()) {
+            self.groups.push(keyring);
+            for (kind, span) in std::mem::take(&mut self.deferred) {
+                self.add(kind, &spool.get(span)?, spool)?;
+            }
         }
         Ok(())
     }
 
-    fn is_valid(&self, archived: &Archived) -> bool {
+    fn is_valid(archived: &Archived, keyring: &Keyring) -> bool {
         let is_checkpoint = |proof: &QuorumCertificate| {
             proof.phase == PhaseState::Checkpoint
                 && proof.sequence.0.is_multiple_of(BFT_CHECKPOINT_EVERY)
-                && proof.verify(&self.keys.keyring, self.quorums).is_ok()
+                && proof.verify(keyring, quorums(keyring)).is_ok()
         };
         match archived {
-            Archived::Decision { decision, .. } => {
-                decision.verify(&self.keys.keyring, self.quorums).is_ok()
-            }
+            Archived::Decision { decision, .. } => decision.verify(keyring).is_ok(),
             Archived::Checkpoint(certificate) => is_checkpoint(certificate),
             Archived::Void(_) => false,
             Archived::State { certificate, state } => {
@@ -123,15 +160,20 @@ impl Merger {
     /// The longest chain. It uses a state only where a decision is missing.
     pub(crate) fn select(&self) -> Selection {
         let mut chosen = Selection::default();
-        for (&(number, rank), record) in &self.records {
+        for (&(number, rank, group), (record, next)) in &self.records {
+            // What a group has decided after its change is void.
+            if self.groups[group].epoch() < self.groups[chosen.group].epoch() {
+                continue;
+            }
             chosen.decided = number;
             match rank {
+                _ if group != chosen.group => continue,
                 Rank::Decision if number == chosen.last + 1 => {}
                 Rank::State if number > chosen.last => chosen.gaps.push([chosen.last + 1, number]),
                 Rank::Checkpoint if number == chosen.last => {}
                 _ => continue,
             }
-            chosen.last = number;
+            (chosen.last, chosen.group) = (number, *next);
             chosen.records.push(*record);
         }
         chosen
@@ -143,7 +185,7 @@ impl Merger {
         spool: &mut Spool<S>,
         out: &mut dyn Write,
     ) -> anyhow::Result<Chain> {
-        let mut chain = Chain::new(&self.keys, None)?;
+        let mut chain = Chain::new(&self.keys, None);
         out.write_all(ARCHIVE_MAGIC)?;
         for (kind, span) in self.select().records {
             let mut record = (kind, spool.get(span)?);

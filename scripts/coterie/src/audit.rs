@@ -93,7 +93,7 @@ fn verify_one(options: &Options, keys: &Keys) -> anyhow::Result<Audit> {
     (&file).take(ARCHIVE_MAGIC.len() as u64).read_to_end(&mut start)?;
     file.rewind()?;
     if start == ARCHIVE_MAGIC {
-        return audit_file(&mut file, keys, options.entry);
+        return Ok(audit_file(&mut file, keys, options.entry));
     }
     let mut progress = Progress::new();
     Ok(audit_disk(&file, keys, options.entry, &mut |done, of| {
@@ -128,7 +128,7 @@ fn follow(audit: &mut Audit, folder: &Path) -> anyhow::Result<()> {
             if keys.cluster.to_string() != link.cluster {
                 continue;
             }
-            let Audit { flaw, summary, .. } = audit_file(&mut file, &keys, None)?;
+            let Audit { flaw, summary, .. } = audit_file(&mut file, &keys, None);
             let summary = summary.filter(|summary| summary.end == link);
             let problem = flaw.map(|flaw| flaw.reason).or_else(|| {
                 summary.is_none().then(|| "it does not end as the next ledger says".into())

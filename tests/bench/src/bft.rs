@@ -34,6 +34,7 @@ const PRIMARIES_AT_ONCE: usize = 3;
 const PAUSE: Duration = Duration::from_millis(800);
 /// Entries sent before the first answer is read.
 const BATCH: usize = 100;
+const WRITERS: u16 = 32;
 /// How long an interruption may last when nodes are killed.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -68,7 +69,23 @@ fn many(plan: &Plan, figures: &mut Figures) -> Result<()> {
     let p50 = median(&spans);
     figures.condition("killed of 32", KILLED.count());
     figures.add("ledger_32_less_8_p50_ms", p50, "ms").at_most(600.0);
-    view_changes(figures)
+    view_changes(figures)?;
+    changed_members(plan, figures)
+}
+
+/// The maximum number of nodes, after five of them were replaced.
+fn changed_members(plan: &Plan, figures: &mut Figures) -> Result<()> {
+    let (large, _) = machines::timed_start(LARGE)?;
+    spans(&large, [30, 31, 32], 5)?;
+    for founder in 1..=5 {
+        large.control("remove", founder)?;
+        large.run(&["add"])?;
+    }
+    let status = large.json(LARGE, "/v1/ledger")?;
+    ensure!(status["epoch"] == 10 && status["replicas"] == LARGE, "{status}");
+    let spans = spans(&large, [7, 8, LARGE + 5], plan.entries)?;
+    figures.add("ledger_32_after_10_changes_p50_ms", median(&spans), "ms").at_most(300.0);
+    Ok(())
 }
 
 /// The duration of view changes after the primary is killed, in an idle cluster and directly after another
@@ -169,4 +186,19 @@ pub(super) fn rate(cluster: &Testbed, batches: usize) -> Result<f64> {
         ensure!(answers.len() == BATCH, "only {} of {BATCH} entries were answered", answers.len());
     }
     Ok((batches * BATCH) as f64 / (clock::now() - started).as_secs_f64())
+}
+
+/// Entries per second of clients that are spread over four nodes. Each appends so many, one at a time.
+pub(super) fn rate_of_writers(cluster: &Testbed, entries: u16) -> Result<f64> {
+    let connections =
+        (0..WRITERS).map(|at| cluster.redis(1 + at % SMALL)).collect::<Result<Vec<_>>>()?;
+    let started = clock::now();
+    std::thread::scope(|scope| {
+        let write = |mut connection| {
+            scope.spawn(move || (0..entries).try_for_each(|_| append(&mut connection)))
+        };
+        let writers = Vec::from_iter(connections.into_iter().map(write));
+        writers.into_iter().try_for_each(|writer| writer.join().expect("it does not panic"))
+    })?;
+    Ok(f64::from(WRITERS * entries) / (clock::now() - started).as_secs_f64())
 }

@@ -25,14 +25,21 @@ pub fn keys(cluster: ClusterId, members: u16) -> Keys {
     Keys { cluster, keyring }
 }
 
-/// The keys of a node.
+/// The keys of a node in a cluster with so many founders.
 pub fn identity(id: NodeId, cluster: ClusterId, members: u16) -> Identity {
     let mut file = secret(id).to_vec();
-    file.extend(members.to_le_bytes());
-    for member in (1..=members).map(node) {
-        file.extend(member.get().to_le_bytes());
-        file.extend(SigningKey::take(&mut secret(member)).verifying_key().to_bytes());
+    let key = |id| SigningKey::take(&mut secret(id));
+    if id.get() <= members {
+        return Identity {
+            key: key(id),
+            invitation: Vec::new(),
+            keyring: keys(cluster, members).keyring,
+        };
     }
+    let founders = Vec::from_iter((1..=members).map(node).map(key));
+    file.extend(
+        keys(cluster, members).invite(id, key(id).verifying_key(), &founders).expect("all sign"),
+    );
     Identity::take(id, cluster, &mut file).expect("the file is well-formed")
 }
 

@@ -72,7 +72,7 @@ pub struct Machine {
     is_formatted: bool,
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
-    /// The number of members of the ledger, if there is one.
+    /// The number of founders of the ledger, if there is one.
     pub(crate) ledger: Option<u16>,
     cluster: ClusterId,
     /// The disk buffer for images.

@@ -46,6 +46,8 @@ def strict(schema):
     if "properties" in schema:
         schema["properties"] = {name: strict(field) for name, field in schema["properties"].items()}
         schema.setdefault("additionalProperties", False)
+    if "oneOf" in schema:
+        schema["oneOf"] = [strict(choice) for choice in schema["oneOf"]]
     if "items" in schema:
         schema["items"] = strict(schema["items"])
     return schema
@@ -109,6 +111,8 @@ def store_and_ledger(cluster):
     cluster.get("/v1/kv/a", status=404)
     cluster.ask("post", "/v1/ledger", "an entry")
     cluster.get("/v1/ledger/1")
+    cluster.get("/v1/ledger?from=1&limit=5&wait=1")
+    cluster.get("/v1/ledger/consistency?from=1")
     cluster.ask("post", "/v1/ledger/verify")
     cluster.get("/v1/ledger/verify", until=lambda report: report["state"] == "verified")
 
@@ -212,7 +216,7 @@ def main(port, token_file, module):
     traces(cluster)
     items = mesh(cluster) + containers(cluster, Path(module).read_bytes())
     events(cluster)
-    needs_more = {"/v1/events", "/v1/mesh/explain", "/v1/raft/replication"}
+    needs_more = {"/v1/events", "/v1/ledger/consistency", "/v1/mesh/explain", "/v1/raft/replication"}
     for path, item in SPEC["paths"].items():
         if "get" in item and "{" not in path and path not in needs_more:
             cluster.get(path)

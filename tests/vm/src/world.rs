@@ -48,7 +48,9 @@ impl World {
     /// Starts a cluster with these options for `up`.
     pub fn boot(&mut self, options: &[&str]) -> Result<Cluster> {
         let cluster = self.cluster()?;
-        cluster.up(options)?;
+        let image = std::env::var("VM_IMAGE").ok().filter(|_| !options.contains(&"--image"));
+        let image = image.iter().flat_map(|image| ["--image", image]);
+        cluster.up(&Vec::from_iter(options.iter().copied().chain(image)))?;
         Ok(cluster)
     }
 }

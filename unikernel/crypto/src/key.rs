@@ -1,5 +1,6 @@
 //! Ed25519 keys and signatures (RFC 8032), verified by the criteria in the documentation of the crate.
 
+use alloc::sync::Arc;
 use core::fmt;
 
 use base::codec::{Codec, DecodeError, Reader, Writer, record};
@@ -129,14 +130,15 @@ fn verify_bytes(
     key.verify(message, &signature).map_err(|_| SignatureError)
 }
 
-/// A private key. It is zeroised when it is dropped.
-pub struct SigningKey(ed25519_dalek::SigningKey);
+/// A private key. Clones share it, and it is zeroised when the last one is dropped.
+#[derive(Clone)]
+pub struct SigningKey(Arc<ed25519_dalek::SigningKey>);
 
 impl SigningKey {
     /// Creates the key from a seed of 32 secret random bytes, and zeroises the seed, so that the key is the
     /// only copy.
     pub fn take(seed: &mut [u8; KEY_BYTES]) -> SigningKey {
-        let key = SigningKey(ed25519_dalek::SigningKey::from_bytes(seed));
+        let key = SigningKey(Arc::new(ed25519_dalek::SigningKey::from_bytes(seed)));
         seed.zeroize();
         key
     }

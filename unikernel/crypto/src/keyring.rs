@@ -9,7 +9,7 @@ use base::{ClusterId, NodeId, limits};
 use curve25519_dalek::EdwardsPoint;
 
 use crate::digest::{Digest, Hasher};
-use crate::key::{Signature, SignatureError, VerifyingKey};
+use crate::key::{KEY_BYTES, Signature, SignatureError, VerifyingKey};
 use crate::statement::Statement;
 use crate::tables::Tables;
 
@@ -46,7 +46,11 @@ pub struct Signed {
 #[derive(Clone)]
 pub struct Keyring {
     members: Vec<(NodeId, VerifyingKey)>,
+    cluster: ClusterId,
+    epoch: u64,
     group: Digest,
+    founding_group: Digest,
+    table_bytes_max: usize,
     /// Shared by all clones.
     tables: Option<Arc<Tables>>,
 }
@@ -90,14 +94,49 @@ impl Keyring {
             return Err(KeyringError::SameKey(*id));
         }
         let group = name(cluster, epoch, &members);
-        Ok(Keyring { members, group, tables: None })
+        Ok(Keyring {
+            members,
+            cluster,
+            epoch,
+            group,
+            founding_group: group,
+            table_bytes_max: 0,
+            tables: None,
+        })
+    }
+
+    /// The keyring of another epoch with the same founders; `None` if the members are invalid. Keys that both
+    /// have are not validated again, and share their tables.
+    pub fn of_epoch(&self, epoch: u64, members: &[(NodeId, [u8; KEY_BYTES])]) -> Option<Keyring> {
+        let slot =
+            |key: &[u8; KEY_BYTES]| self.members.iter().position(|it| it.1.to_bytes() == *key);
+        let admit = |(id, key): &(NodeId, [u8; KEY_BYTES])| {
+            let known = slot(key).map(|slot| self.members[slot].1);
+            Some((*id, known.or_else(|| VerifyingKey::from_bytes(key).ok())?))
+        };
+        let other =
+            Keyring::new(self.cluster, epoch, members.iter().map(admit).collect::<Option<_>>()?)
+                .ok()?;
+        let mut other = other.with_tables_up_to(self.table_bytes_max);
+        if let Some((own, tables)) = self.tables.as_ref().zip(other.tables.as_mut()) {
+            *tables = Arc::new(own.shared(members[..tables.keys()].iter().map(|it| slot(&it.1))));
+        }
+        Some(Keyring { founding_group: self.founding_group, ..other })
     }
 
     /// The same keyring, which verifies about four times as fast, and takes up to [`Keyring::table_bytes`]
     /// for that. It accepts exactly the same signatures.
     #[must_use]
     pub fn with_tables(self) -> Keyring {
-        Keyring { tables: Some(Arc::new(Tables::new(self.size()))), ..self }
+        self.with_tables_up_to(usize::MAX)
+    }
+
+    /// The same, in this epoch and in others, for as many keys as so many bytes allow.
+    #[must_use]
+    pub fn with_tables_up_to(self, bytes: usize) -> Keyring {
+        let keys = (1..=self.size()).rfind(|keys| Tables::bytes(*keys) <= bytes);
+        let tables = keys.map(|keys| Arc::new(Tables::new(keys)));
+        Keyring { tables, table_bytes_max: bytes, ..self }
     }
 
     /// The memory that [`Keyring::with_tables`] may take, in bytes.
@@ -105,9 +144,34 @@ impl Keyring {
         Tables::bytes(self.size())
     }
 
+    /// The part of the memory for tables that it does not need, in bytes; `None` if it has no tables.
+    pub fn spare_table_bytes(&self) -> Option<usize> {
+        Some(self.table_bytes_max - Tables::bytes(self.tables.as_ref()?.keys()))
+    }
+
     /// Identifies the group in signatures: a digest of cluster, epoch, members and keys.
     pub fn group(&self) -> Digest {
         self.group
+    }
+
+    /// The group from which this one descends by [`Keyring::of_epoch`], or else its own.
+    pub fn founding_group(&self) -> Digest {
+        self.founding_group
+    }
+
+    /// The number of its epoch.
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The members and their keys, in the order of their slots.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &VerifyingKey)> {
+        self.members.iter().map(|(id, key)| (*id, key))
+    }
+
+    /// The members without their keys.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.members.iter().map(|(id, _)| *id).collect()
     }
 
     /// Number of members, at least one.
@@ -153,16 +217,18 @@ impl Keyring {
         let key = |signed: &Signed| {
             self.key(signed.slot).filter(|_| signed.statement.group == self.group)
         };
-        let Some(tables) = &self.tables else {
-            return all.iter().try_for_each(|it| {
-                key(it).ok_or(SignatureError)?.verify(&it.statement, &it.signature)
-            });
-        };
+        let has_table =
+            |it: &&Signed| self.tables.as_ref().is_some_and(|tables| it.slot < tables.keys());
+        for it in all.iter().filter(|it| !has_table(it)) {
+            key(it).ok_or(SignatureError)?.verify(&it.statement, &it.signature)?;
+        }
+        let all = all.iter().filter(has_table);
+        let Some((tables, _)) = self.tables.as_ref().zip(all.clone().next()) else { return Ok(()) };
         let expected = |it: &Signed| {
             tables.expected_point((it.slot, key(it)?), &it.statement.to_bytes(), &it.signature)
         };
         let points: Vec<_> =
-            all.iter().map(expected).collect::<Option<_>>().ok_or(SignatureError)?;
+            all.clone().map(expected).collect::<Option<_>>().ok_or(SignatureError)?;
         let mut pairs = EdwardsPoint::compress_batch_alloc(&points).into_iter().zip(all);
         let is_valid = pairs.all(|(point, it)| it.signature.0.starts_with(point.as_bytes()));
         is_valid.then_some(()).ok_or(SignatureError)

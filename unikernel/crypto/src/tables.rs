@@ -2,6 +2,7 @@
 //!
 //! The criteria are exactly those of [`VerifyingKey::verify`], and each signature has an equation of its own.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use curve25519_dalek::constants::ED25519_BASEPOINT_POINT;
@@ -12,15 +13,26 @@ use spin::Once;
 use crate::comb::{Table, sum_of_products};
 use crate::key::{Signature, VerifyingKey};
 
-/// A table for the base point and for each key of a group. Each is computed when it is first used.
+/// A table for the base point and for the first keys of a group. Each is computed when it is first used.
 pub(crate) struct Tables {
-    base: Once<Table>,
-    keys: Vec<Once<Table>>,
+    base: Arc<Once<Table>>,
+    keys: Vec<Arc<Once<Table>>>,
 }
 
 impl Tables {
     pub(crate) fn new(keys: usize) -> Tables {
-        Tables { base: Once::new(), keys: (0..keys).map(|_| Once::new()).collect() }
+        Tables { base: Arc::default(), keys: (0..keys).map(|_| Arc::default()).collect() }
+    }
+
+    /// The tables of another group, given the slot that each of its keys has in this one.
+    pub(crate) fn shared(&self, slots: impl Iterator<Item = Option<usize>>) -> Tables {
+        let keys = slots
+            .map(|slot| slot.and_then(|slot| self.keys.get(slot).cloned()).unwrap_or_default());
+        Tables { base: self.base.clone(), keys: keys.collect() }
+    }
+
+    pub(crate) fn keys(&self) -> usize {
+        self.keys.len()
     }
 
     /// Their size in memory, once all are in use.

@@ -129,7 +129,16 @@ impl Node {
         let machine = self.state.machine();
         if !machine.is_restoring() {
             self.replica.set_agreed(machine.settings(), self.called);
+            self.tell_roster();
         }
+    }
+
+    #[cold]
+    pub(super) fn tell_roster(&mut self) {
+        let Some(member) = self.replica.member() else { return };
+        let raft::Configuration { voters, retired, .. } = member.raft.final_configuration().clone();
+        let roster = service::Roster { voters, retired, version: member.members.formats().enabled };
+        self.services.broadcast(&|| service::Event::Roster(&roster), self.called);
     }
 
     /// Whether [`Node::advance_state`] has work to do now.
@@ -234,6 +243,7 @@ impl Node {
                 kv.handle_settings(index, settings, now);
                 let settings = kv.machine().settings();
                 self.replica.set_agreed(settings, now);
+                self.tell_roster();
                 self.advance_time(None, now);
             }
             Err(_) => self.refuse_to_run(format!("entry {index} has malformed settings")),

@@ -141,6 +141,7 @@ impl Node {
                 self.probe.get().set_peers(&nodes);
                 self.services.broadcast(&|| Event::Peers(&nodes), now);
                 self.clients.set_peers(&Vec::from_iter(nodes));
+                self.tell_roster();
             }
             LogOutput::Message { from, content } => {
                 if let Some(kv) = self.state.serving_mut() {

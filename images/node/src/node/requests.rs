@@ -89,6 +89,7 @@ impl Node {
             Effect::Reserve(Resource::SpareMemory(bytes)) => self.lend_spare(service, bytes, now),
             Effect::WantSlice => self.slices.push_back(service.messages.code()),
             Effect::Signed(signed) => self.replica.handle_signed(signed, now),
+            Effect::Signers(nodes) => self.replica.set_ledger_group(nodes),
             Effect::Datagram(datagram) => self.clients.send_datagram(datagram, now),
             Effect::Exhausted(resource, text) => {
                 self.shortages.report(service.name, resource, text, &mut self.log, now)

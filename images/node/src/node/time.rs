@@ -31,6 +31,12 @@ impl Node {
     /// precede all other input: the monotonic clock may have jumped.
     pub fn handle_wall_clock(&mut self, unix_seconds: u64, now: Instant) {
         self.timekeeper.handle_wall_clock(unix_seconds.saturating_mul(1_000), 999, now);
+        let origin =
+            self.timekeeper.wall_ms(now).saturating_mul(1_000_000).saturating_sub(now.as_nanos());
+        if origin.abs_diff(self.own_origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
+            self.own_origin_unix_nanos = origin;
+            self.services.broadcast(&|| Event::OwnDate(origin), now);
+        }
     }
 
     /// The machine may have been saved and restored, or migrated, without its clock showing it. Reads do not

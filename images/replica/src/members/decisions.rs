@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::{Duration, Instant, LogIndex, NodeId, limits};
 use raft::{Change, ChangeError, RaftNode, RollCall};
 
-use super::founders::Founders;
+use super::ledger_group::LedgerGroup;
 use super::message::{Delay, Reason, Request, Terms, Verdict, Wish};
 
 /// How long members have to answer.
@@ -69,7 +69,7 @@ impl Decisions {
     /// Decides the next request whose roll call has succeeded or ended. Returns who gets the verdict, too.
     pub(super) fn poll(
         &mut self,
-        founders: &Founders,
+        ledger_group: &LedgerGroup,
         raft: &mut RaftNode,
         now: Instant,
     ) -> Option<(NodeId, Request, Verdict)> {
@@ -78,7 +78,7 @@ impl Decisions {
             let is_stale = now > waiting.until + ANSWER_WITHIN;
             let verdict = match is_stale {
                 true => Verdict::NotYet(Delay::LeaderBusy),
-                false => decide(waiting.request, waiting.call, founders, raft),
+                false => decide(waiting.request, waiting.call, ledger_group, raft),
             };
             let may_pass =
                 matches!(verdict, Verdict::NotYet(Delay::NoQuorum | Delay::NoLedgerQuorum));
@@ -139,7 +139,12 @@ fn settled(request: Request, raft: &RaftNode) -> Option<Verdict> {
 }
 
 /// Proposes the change if the answers so far allow that.
-fn decide(request: Request, call: RollCall, founders: &Founders, raft: &mut RaftNode) -> Verdict {
+fn decide(
+    request: Request,
+    call: RollCall,
+    ledger_group: &LedgerGroup,
+    raft: &mut RaftNode,
+) -> Verdict {
     if let Some(verdict) = settled(request, raft).filter(|_| raft.is_leader()) {
         return verdict;
     }
@@ -153,7 +158,7 @@ fn decide(request: Request, call: RollCall, founders: &Founders, raft: &mut Raft
     if let Change::Remove(node) = change
         && !terms.abandons_ledger
         && let Err(verdict) =
-            founders.check_removal(node, raft.configuration(), |id| raft.has_answered(call, id))
+            ledger_group.check_removal(node, raft.configuration(), |id| raft.has_answered(call, id))
     {
         return verdict;
     }

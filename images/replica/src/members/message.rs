@@ -33,7 +33,7 @@ pub enum Message {
     Storage(Settings),
     /// The nodes that keep the ledger, in ascending order, for members that have joined later. Since
     /// [`super::VERSION`].
-    Founders(Vec<NodeId>),
+    LedgerGroup(Vec<NodeId>),
 }
 
 /// A request to change the membership.
@@ -88,7 +88,7 @@ pub enum Delay {
     LeaderBusy,
     /// The voters that answer could not commit the change. Since [`super::VERSION`].
     NoQuorum,
-    /// The other founders that answer are no quorum of the ledger. Since [`super::VERSION`].
+    /// The other replicas that answer are no quorum of the ledger. Since [`super::VERSION`].
     NoLedgerQuorum,
 }
 
@@ -105,7 +105,7 @@ pub enum Reason {
     Unknown,
     /// It is the last voter.
     LastVoter,
-    /// The ledger would be left with fewer founders than its quorum. Since [`super::VERSION`].
+    /// The ledger would be left with fewer replicas than its quorum. Since [`super::VERSION`].
     Ledger,
 }
 
@@ -119,7 +119,7 @@ impl fmt::Display for Delay {
                 "too few voters answer to form a majority before and after the change"
             }
             Delay::NoLedgerQuorum => {
-                "too few of the other founders answer to form a quorum of the ledger"
+                "too few of the other replicas answer to form a quorum of the ledger"
             }
         })
     }
@@ -146,8 +146,8 @@ impl fmt::Display for Reason {
             Reason::Unknown => f.write_str("there is no such member; 'raft nodes' lists them"),
             Reason::LastVoter => f.write_str("it is the last voter"),
             Reason::Ledger => f.write_str(
-                "the ledger would lose its quorum for good. Move to a new cluster with 'coterie \
-                 backup' and 'restore', or add the word 'abandon-ledger'",
+                "the ledger would lose its quorum for good. Add a replica first, or move to a new cluster \
+                 with 'coterie backup' and 'restore', or add the word 'abandon-ledger'",
             ),
         }
     }
@@ -166,7 +166,7 @@ choice!(Message {
     7 => Storage(settings),
     8 => Ask[requester, number, node, terms as OneOf(&TERMS)]
         in (Request { requester, number, wish: Wish::Remove(node, terms) }),
-    9 => Founders(founders as MEMBERS),
+    9 => LedgerGroup(ledger_group as MEMBERS),
 });
 
 const NODES: List = List::U16(limits::CLUSTER_NODES_MAX);
@@ -256,7 +256,8 @@ mod tests {
                 }
             ),
             Just(Message::Removed),
-            members().prop_map(|founders| Message::Founders(founders.into_iter().collect())),
+            members()
+                .prop_map(|ledger_group| Message::LedgerGroup(ledger_group.into_iter().collect())),
             (any::<u32>(), any::<u64>()).prop_map(|(version, store_bytes)| {
                 Message::Storage(Settings { version, store_bytes })
             }),

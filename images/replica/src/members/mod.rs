@@ -7,8 +7,8 @@
 //! up to voters. It proposes no change that the reachable members could not commit.
 
 mod decisions;
-mod founders;
 mod joining;
+mod ledger_group;
 mod message;
 mod removal;
 mod storage;
@@ -24,8 +24,8 @@ use raft::RaftNode;
 use sessions::Settings;
 
 use decisions::Decisions;
-pub use founders::Founders;
 use joining::Joining;
+pub use ledger_group::LedgerGroup;
 pub use message::{Delay, Message, Reason, Request, Terms, Verdict, Wish};
 use removal::Removal;
 pub use removal::RemovalError;
@@ -95,7 +95,7 @@ pub struct Members {
     is_rejected: bool,
     storage: Storage,
     decisions: Decisions,
-    founders: Founders,
+    ledger_group: LedgerGroup,
     /// The ID of the next request.
     next_number: u64,
     outputs: VecDeque<Output>,
@@ -124,15 +124,27 @@ impl Members {
             is_rejected: false,
             storage: Storage::new(id, storage, now),
             decisions: Decisions::default(),
-            founders: Founders::default(),
+            ledger_group: LedgerGroup::default(),
             next_number: epoch << 32,
             outputs: VecDeque::new(),
         }
     }
 
-    /// The same for a node that knows the founders from its keys.
-    pub(crate) fn with_founders(self, founders: Founders) -> Members {
-        Members { founders, ..self }
+    /// The same for a node that knows the replicas from its keys.
+    pub(crate) fn with_ledger_group(self, ledger_group: LedgerGroup) -> Members {
+        Members { ledger_group, ..self }
+    }
+
+    /// The replicas of the ledger, as far as this node knows.
+    pub fn ledger_group(&self) -> &[NodeId] {
+        &self.ledger_group.0
+    }
+
+    pub(crate) fn set_ledger_group(&mut self, ledger_group: LedgerGroup, raft: &RaftNode) {
+        self.ledger_group = ledger_group;
+        if let Some(leader) = raft.leader().filter(|leader| *leader != self.id) {
+            self.tell_ledger_group(leader, raft);
+        }
     }
 
     /// The role of this node.
@@ -202,7 +214,9 @@ impl Members {
         let is_agreed = self.storage.has_agreed(VERSION);
         // The leader may be of a version that does not protect the ledger.
         let is_guard = !is_agreed && !abandons_ledger;
-        if is_guard && self.founders.check_removal(node, raft.configuration(), |_| true).is_err() {
+        if is_guard
+            && self.ledger_group.check_removal(node, raft.configuration(), |_| true).is_err()
+        {
             let result = Err(RemovalError::Refused(Reason::Ledger));
             self.outputs.push_back(Output::RemovalEnded { node, result });
             return Ok(());
@@ -237,23 +251,30 @@ impl Members {
             Message::Removed => self.is_told_removed |= raft.configuration().contains(from),
             Message::Storage(settings) => {
                 self.storage.take(from, settings, now);
-                self.tell_founders(from, raft);
+                self.tell_ledger_group(from, raft);
             }
-            Message::Founders(founders) => {
-                if self.founders.0.is_empty() && raft.configuration().contains(from) {
-                    self.founders = Founders(founders);
+            Message::LedgerGroup(ledger_group) => {
+                // Only replicas know of changes.
+                let knows_better =
+                    ledger_group.contains(&from) && !self.ledger_group.0.contains(&self.id);
+                if (self.ledger_group.0.is_empty() || knows_better)
+                    && raft.configuration().contains(from)
+                {
+                    self.ledger_group = LedgerGroup(ledger_group);
                 }
             }
         }
     }
 
-    /// Tells a member that has joined later who the founders are, so that it protects the ledger as a leader.
-    fn tell_founders(&mut self, to: NodeId, raft: &RaftNode) {
-        let Founders(founders) = &self.founders;
-        let is_news = !founders.is_empty() && !founders.contains(&to);
+    /// Tells a member that is no replica who the replicas are, so that it protects the ledger as a leader.
+    fn tell_ledger_group(&mut self, to: NodeId, raft: &RaftNode) {
+        let LedgerGroup(ledger_group) = &self.ledger_group;
+        let is_news = !ledger_group.is_empty() && !ledger_group.contains(&to);
         if is_news && self.storage.has_agreed(VERSION) && raft.configuration().contains(to) {
-            self.outputs
-                .push_back(Output::Send { to, message: Message::Founders(founders.clone()) });
+            self.outputs.push_back(Output::Send {
+                to,
+                message: Message::LedgerGroup(ledger_group.clone()),
+            });
         }
     }
 
@@ -413,10 +434,11 @@ impl Members {
     /// Answers the requests whose roll calls are over.
     fn decide(&mut self, raft: &mut RaftNode, now: Instant) {
         // Until all members can ask to abandon the ledger, only the asker protects it.
-        let nobody = Founders::default();
+        let nobody = LedgerGroup::default();
         loop {
-            let founders = if self.storage.has_agreed(VERSION) { &self.founders } else { &nobody };
-            let Some(decision) = self.decisions.poll(founders, raft, now) else { return };
+            let ledger_group =
+                if self.storage.has_agreed(VERSION) { &self.ledger_group } else { &nobody };
+            let Some(decision) = self.decisions.poll(ledger_group, raft, now) else { return };
             self.answer(decision, raft, now);
             self.pursue_removal(raft, now);
         }
@@ -429,7 +451,7 @@ impl Members {
             match step {
                 Step::Tell(to, own) => {
                     self.outputs.push_back(Output::Send { to, message: Message::Storage(own) });
-                    self.tell_founders(to, raft);
+                    self.tell_ledger_group(to, raft);
                 }
                 Step::Agree(settings) => self.outputs.push_back(Output::Agree(settings)),
             }

@@ -189,7 +189,7 @@ impl ReplicatedLog {
                     (self.config.supported_settings)(self.config.data_bytes, snapshot_bytes);
                 let mut members =
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
-                        .with_founders(self.config.founders.clone());
+                        .with_ledger_group(self.config.ledger_group.clone());
                 members.hold_formats(self.config.holds_formats, now);
                 let (linked, encoder, leader) = (None, Encoder::default(), None);
                 self.member =

@@ -32,6 +32,14 @@ impl ReplicatedLog {
         }
     }
 
+    /// These are the replicas of the ledger from now on.
+    pub fn set_ledger_group(&mut self, nodes: Vec<NodeId>) {
+        self.config.ledger_group.0 = nodes;
+        if let Some(member) = &mut self.member {
+            member.members.set_ledger_group(self.config.ledger_group.clone(), &member.raft);
+        }
+    }
+
     /// Changes the membership, if this node leads.
     pub fn change_members(&mut self, changes: &[Change]) -> Result<LogIndex, ChangeError> {
         match &mut self.member {

@@ -19,6 +19,10 @@ const WARNING_PERCENTS: [u64; 4] = [75, 90, 95, 100];
 
 pub(super) const NOT_READY: Response =
     Response::error(ErrorCode::Unavailable, "this node is still reading its disk");
+pub(super) const NO_SEAT: Response = Response::error(
+    ErrorCode::Busy,
+    "this node is not a replica of the ledger at the moment; try again, or ask another node",
+);
 pub(super) const FULL: Response = Response::error(
     ErrorCode::Full,
     "LEDGER is full: the entry was not appended; existing entries can still be read",
@@ -45,6 +49,20 @@ impl LedgerService {
             #[cfg(feature = "adversary")]
             Command::Behaviour(behaviour) => Some(self.set_behaviour(behaviour, now)),
             _ if self.reason.is_some() => Some(self.absence()),
+            _ if self.replica.is_none() => Some(NOT_READY),
+            Command::Dismiss(node) => Some(self.dismiss(node, now)),
+            _ if self.is_standby() => Some(self.absence()),
+            _ if !self.is_member() => Some(NO_SEAT),
+            Command::Page { from, limit, wait } => {
+                return self.read_page(id, (from, limit), wait, now);
+            }
+            Command::Find(author, serial) => {
+                return self.read(id, Query::Find(author, serial), now);
+            }
+            Command::Consistency { from, to } => {
+                return self.read(id, Query::Consistency { from, to }, now);
+            }
+            Command::Members => return self.read(id, Query::Members, now),
             Command::Append(entry) => match (self.lacks_room(), &mut self.replica) {
                 (_, None) => Some(NOT_READY),
                 (true, _) => Some(FULL),
@@ -64,7 +82,7 @@ impl LedgerService {
     }
 
     fn absence(&self) -> Response {
-        let reason = self.reason.as_deref().unwrap_or("unknown");
+        let reason = self.reason.as_deref().unwrap_or("it is not one of the replicas");
         let text = format!("this node takes no part in the ledger: {reason}");
         Response::Error(ServiceError::of(ErrorCode::Invalid, text))
     }
@@ -110,7 +128,7 @@ impl LedgerService {
         let reached = WARNING_PERCENTS.partition_point(|it| *it <= percent);
         if reached > self.warnings {
             self.warnings = reached;
-            let advice = "to continue it, restore a backup on larger disks";
+            let advice = "to enlarge it, at least double the size of the disks";
             self.log(Level::Warn, format!("the ledger is {percent} % full; {advice}"));
         }
     }

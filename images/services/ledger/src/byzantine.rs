@@ -9,6 +9,7 @@ use base::{Duration, Instant, NodeId, Prng};
 use bft::{Adversary, Behaviour, Message, Outgoing};
 use bytes::Bytes;
 use crypto::{Keyring, SigningKey};
+use ledger::Exchange;
 use log::Level;
 use service::{Delivery, Effect, Response};
 use shell::Report;
@@ -29,7 +30,7 @@ const LATE_MAX: usize = 4096;
 #[derive(Debug)]
 pub(super) struct Byzantine {
     adversary: Adversary,
-    is_on: bool,
+    behaviour: Option<Behaviour>,
     prng: Prng,
     /// Delayed messages, by the time at which they are sent.
     late: BTreeMap<(Instant, u64), (NodeId, Bytes)>,
@@ -44,7 +45,7 @@ impl Byzantine {
         let slot = keyring.slot(id).unwrap_or_default();
         Byzantine {
             adversary: Adversary::new(Behaviour::Silent, slot, key, keyring.clone()),
-            is_on: false,
+            behaviour: None,
             prng: Prng::new(!seed),
             late: BTreeMap::new(),
             next: 0,
@@ -52,13 +53,21 @@ impl Byzantine {
         }
     }
 
+    /// Goes on in the next epoch.
+    pub(super) fn regroup(&mut self, (id, keyring): (NodeId, &Keyring), key: SigningKey) {
+        let (behaviour, slot) = (self.behaviour.unwrap_or(Behaviour::Silent), keyring.slot(id));
+        self.adversary = Adversary::new(behaviour, slot.unwrap_or_default(), key, keyring.clone());
+    }
+
     pub(super) fn is_on(&self) -> bool {
-        self.is_on
+        self.behaviour.is_some()
     }
 
     pub(super) fn hear(&mut self, content: &Bytes) {
-        if self.is_on {
-            self.adversary.hear(content, &mut self.prng);
+        if self.is_on()
+            && let Ok(Exchange::Consensus { message, .. }) = Exchange::decode(content)
+        {
+            self.adversary.hear(&message, &mut self.prng);
         }
     }
 
@@ -72,7 +81,7 @@ impl Byzantine {
 impl LedgerService {
     /// Switches to a kind of misbehaviour, or back to honest behaviour.
     pub(super) fn set_behaviour(&mut self, behaviour: Option<Behaviour>, now: Instant) -> Response {
-        self.byzantine.is_on = behaviour.is_some();
+        self.byzantine.behaviour = behaviour;
         if let Some(behaviour) = behaviour {
             self.byzantine.adversary.change(behaviour);
         }
@@ -92,7 +101,9 @@ impl LedgerService {
     }
 
     /// Links authenticate the sender, so even a message that claims another sender arrives as this node's.
-    fn say(&mut self, said: Outgoing, now: Instant) {
+    fn say(&mut self, mut said: Outgoing, now: Instant) {
+        said.bytes =
+            Exchange::Consensus { epoch: self.keyring.epoch(), message: said.bytes }.encode();
         let Some(to) = self.keyring.member(said.to).filter(|to| *to != self.id) else { return };
         if said.late == Duration::ZERO {
             return self.outputs.push_back(Effect::Send(to, Delivery::Prompt, said.bytes));
@@ -119,7 +130,8 @@ impl LedgerService {
             };
             for at in 0..FLOOD_MESSAGES {
                 let Byzantine { adversary, prng, .. } = &mut self.byzantine;
-                let content = adversary.make_up(to, prng).bytes;
+                let message = adversary.make_up(to, prng).bytes;
+                let content = Exchange::Consensus { epoch: self.keyring.epoch(), message }.encode();
                 let is_unthrottled = at % 2 == 0 && content.len() <= UNTHROTTLED_MAX_BYTES;
                 self.outputs.push_back(match is_unthrottled {
                     true => Effect::Send(peer, Delivery::Unthrottled, content),

@@ -2,11 +2,13 @@
 
 use alloc::boxed::Box;
 
+use base::{Duration, NodeId, limits};
 use bytes::Bytes;
 use crypto::Signature;
 use hex::FromHex;
-use ledger::SignedEntry;
-use service::{ErrorCode, Request, ServiceError};
+use ledger::{Author, SignedEntry};
+use service::query::{number, seconds};
+use service::{ErrorCode, Request, ServiceError, invalid};
 
 use super::views::View;
 
@@ -21,6 +23,16 @@ pub(super) enum Command {
     Get(u64),
     /// Read the entry at this position with its certificate.
     Proof(u64),
+    /// Read entries with a compact proof, after waiting at most so long for the first.
+    Page { from: u64, limit: u64, wait: Duration },
+    /// The same for the entry of a client with this sequence number.
+    Find(Author, u64),
+    /// Prove that the head at `to`, or else the latest, extends that at `from`.
+    Consistency { from: u64, to: Option<u64> },
+    /// List the changes of the replicas.
+    Members,
+    /// Consent to this replica leaving.
+    Dismiss(NodeId),
     /// Show the state of the service.
     Show(View),
     /// Verify all entries on this disk and show the progress; `is_anew` repeats a finished verification.
@@ -30,6 +42,11 @@ pub(super) enum Command {
     Behaviour(Option<bft::Behaviour>),
 }
 
+const POSITION_MAX: u64 = i64::MAX as u64;
+const BAD_LOOKUP: ServiceError = ServiceError::new(
+    ErrorCode::Invalid,
+    "a lookup takes client (64 hexadecimal digits) and sequence, and no other parameter",
+);
 const NOT_INTEGER: ServiceError =
     ServiceError::new(ErrorCode::Invalid, "value is not an integer or out of range");
 const BAD_SIGNED_ENTRY: ServiceError = ServiceError::new(
@@ -54,6 +71,27 @@ impl Command {
             ("ledger.append", _) => return Err(BAD_SIGNED_ENTRY),
             ("ledger.get", [position]) => Command::Get(parse_position(position)?),
             ("ledger.proof", [position]) => Command::Proof(parse_position(position)?),
+            ("bft.status", [from, limit, wait, client, sequence])
+                if client.is_empty() && sequence.is_empty() =>
+            {
+                page(from, limit, wait)?
+            }
+            ("bft.status", [others @ .., client, sequence]) if others.len() == 3 => {
+                let client =
+                    FromHex::from_hex(client).ok().filter(|_| others.iter().all(Bytes::is_empty));
+                let (client, sequence) =
+                    client.zip(number("sequence", sequence, 1..=u64::MAX)?).ok_or(BAD_LOOKUP)?;
+                Command::Find(Author::Client(client), sequence)
+            }
+            ("ledger.consistency", [from, to]) => {
+                let from = number("from", from, 1..=POSITION_MAX)?
+                    .ok_or_else(|| invalid("from is missing"))?;
+                Command::Consistency { from, to: number("to", to, from..=POSITION_MAX)? }
+            }
+            ("ledger.members", []) => Command::Members,
+            ("ledger.dismiss", [node]) if let Some(node) = service::parse(node) => {
+                Command::Dismiss(node)
+            }
             ("bft.verify", []) => Command::Verify { is_anew: false },
             ("bft.verify", [word]) if word == "again" => Command::Verify { is_anew: true },
             #[cfg(feature = "adversary")]
@@ -71,6 +109,17 @@ impl Command {
             }
         })
     }
+}
+
+fn page(from: &[u8], limit: &[u8], wait: &[u8]) -> Result<Command, ServiceError> {
+    let limit = number("limit", limit, 1..=limits::LEDGER_PAGE_MAX_ENTRIES)?;
+    Ok(Command::Page {
+        from: number("from", from, 0..=POSITION_MAX)?.unwrap_or(1).max(1),
+        limit: limit.unwrap_or(limits::LEDGER_PAGE_ENTRIES),
+        wait: Duration::from_secs(
+            seconds("wait", wait, 0..=limits::LONG_POLL_MAX_SECONDS)?.unwrap_or(0),
+        ),
+    })
 }
 
 /// A position in the ledger. Entries start at 1; lower numbers become 0.

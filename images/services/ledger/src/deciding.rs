@@ -4,10 +4,12 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use base::{Instant, limits};
-use bft::{Batch, Event, Message, Output, Persist, ProposeError, QuorumCertificate, Record};
+use bft::{
+    Batch, Event, Message, Output, Persist, ProposeError, QuorumCertificate, Record, Sequence,
+};
 use bytes::Bytes;
 use crypto::Digest;
-use ledger::{Archived, Decision, Ledger};
+use ledger::{Archived, Author, Decision, Exchange, Ledger};
 use log::Level;
 use service::{Delivery, Effect, ErrorCode, Response};
 use telemetry::Step;
@@ -15,9 +17,10 @@ use telemetry::Step;
 use alloc::sync::Arc;
 
 use super::appending::{FULL, Writer, receipt};
+use super::disk_log::{PLAIN, VERIFIED};
 use super::reading::Query;
 use super::signing::encode;
-use super::{Damage, LedgerService};
+use super::{Damage, LedgerService, Participant};
 
 /// Reply for in-flight entries when this replica's state was replaced by that of another one.
 const UNKNOWN_OUTCOME: Response = Response::error(
@@ -46,20 +49,7 @@ impl LedgerService {
                 self.execute(Decision { batch, certificate }, now);
                 self.observation.step(Step::Executed, sequence);
             }
-            Output::TakeCheckpoint { sequence } => {
-                let Some(replica) = &mut self.replica else { return };
-                let copy = replica.ledger.snapshot();
-                let digest = Digest::of(&copy);
-                // A replica that catches up passes checkpoints that nobody needs.
-                replica.copies = replica.copies.split_off(&replica.bft.log().low());
-                replica.copies.insert(sequence, copy);
-                let issued = self.entries.issued();
-                if self.entries.durable() >= issued {
-                    replica.bft.handle_checkpoint(sequence, digest);
-                } else {
-                    replica.checkpoints.push_back((issued, sequence, digest));
-                }
-            }
+            Output::TakeCheckpoint { sequence } => self.take_checkpoint(sequence),
             Output::Stable { certificate } => {
                 let Some(replica) = &mut self.replica else { return };
                 replica.copies = replica.copies.split_off(&certificate.sequence);
@@ -71,14 +61,33 @@ impl LedgerService {
                 let total = copy.len();
                 let from = usize::try_from(offset).unwrap_or(usize::MAX).min(total);
                 let part = copy.slice(from..total.min(from + max_bytes));
-                if !part.is_empty() {
-                    replica.bft.handle_state_part(peer, sequence, offset, total as u64, part);
+                if let Some(bft) = replica.bft.as_mut().filter(|_| !part.is_empty()) {
+                    bft.handle_state_part(peer, sequence, offset, total as u64, part);
                 }
             }
             Output::StoreState { certificate, offset, bytes, is_last } => {
                 self.store_state(certificate, offset, &bytes, is_last, now);
             }
             Output::Event(event) => self.note_event(event),
+        }
+    }
+
+    fn take_checkpoint(&mut self, sequence: Sequence) {
+        let Some(Participant { bft: Some(bft), ledger, copies, checkpoints, .. }) =
+            &mut self.replica
+        else {
+            return;
+        };
+        let copy = ledger.snapshot();
+        let digest = Digest::of(&copy);
+        // A replica that catches up passes checkpoints that nobody needs.
+        copies.retain(|at, _| *at >= bft.log().low() && at.0 + limits::BFT_WINDOW >= sequence.0);
+        copies.insert(sequence, copy);
+        let issued = self.entries.issued();
+        if self.entries.durable() >= issued {
+            bft.handle_checkpoint(sequence, digest);
+        } else {
+            checkpoints.push_back((issued, sequence, digest));
         }
     }
 
@@ -91,7 +100,8 @@ impl LedgerService {
         }
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
-        let bytes = Bytes::from(bytes);
+        let bytes =
+            Exchange::Consensus { epoch: self.keyring.epoch(), message: bytes.into() }.encode();
         self.encoded = Some((message, bytes.clone()));
         bytes
     }
@@ -112,7 +122,7 @@ impl LedgerService {
         }
         let issued = self.signed.issued();
         if self.signed.durable() >= issued {
-            replica.bft.handle_persisted(persist.ticket, now);
+            replica.bft.iter_mut().for_each(|bft| bft.handle_persisted(persist.ticket, now));
         } else {
             replica.tickets.push_back((issued, persist.ticket));
         }
@@ -121,7 +131,13 @@ impl LedgerService {
     /// Appends to the entry log; returns false if it is full.
     pub(super) fn archive(&mut self, archived: &Archived) -> bool {
         let Some(replica) = &mut self.replica else { return false };
-        let Ok(record) = self.entries.append(Vec::from([archived.encode()])) else {
+        let is_doubtful =
+            |it: &Decision| replica.history.skipped(it) > it.batch.time_ms().iter().len();
+        let term = match archived {
+            Archived::Decision { decision, .. } if is_doubtful(decision) => PLAIN,
+            _ => VERIFIED,
+        };
+        let Ok(record) = self.entries.append_as(term, Vec::from([archived.encode()])) else {
             self.fill_up("the ledger partition is full");
             return false;
         };
@@ -142,7 +158,7 @@ impl LedgerService {
         let Some(replica) = &mut self.replica else { return };
         replica.reads.has_news = true;
         if replica.history.catalog.find(decision.number()).is_none() {
-            let is_clean = replica.history.is_clean(&decision);
+            let is_clean = replica.history.skipped(&decision) == 0;
             self.archive(&Archived::Decision { decision, is_clean });
         } else {
             self.have_logs_changed = true;
@@ -150,7 +166,7 @@ impl LedgerService {
     }
 
     /// Stops taking part because the disk is full; existing entries are still served.
-    fn fill_up(&mut self, reason: &'static str) {
+    pub(super) fn fill_up(&mut self, reason: &'static str) {
         let Some(replica) = &mut self.replica else { return };
         replica.full = Some(reason);
         let lost = replica.gateway.forget_all();
@@ -159,16 +175,21 @@ impl LedgerService {
         self.log(Level::Error, format!("{reason}: this node only serves existing entries"));
     }
 
-    fn execute(&mut self, decision: Decision, now: Instant) {
+    pub(super) fn execute(&mut self, decision: Decision, now: Instant) {
         let (sequence, has_room) =
             (decision.certificate.sequence, self.has_room_for(&decision.batch));
         let Some(replica) = &mut self.replica else { return };
         if !has_room && replica.history.catalog.find(sequence.0).is_none() {
             return self.fill_up("the ledger partition is full");
         }
-        let executed = replica.ledger.apply(sequence, &decision.batch);
-        replica.history.log(sequence.0, &executed);
-        replica.bft.handle_applied(sequence);
+        let is_verified =
+            |request: &Digest| replica.bft.as_ref().is_some_and(|bft| bft.was_submitted(request));
+        let executed = replica.ledger.apply_trusting(sequence, &decision.batch, &is_verified);
+        replica.history.positions.add(sequence.0, &decision.batch, &executed);
+        replica.history.lineage.note(&replica.ledger);
+        replica.bft.iter_mut().for_each(|bft| bft.handle_applied(sequence));
+        replica.prover.note_entries(now);
+        let ends_epoch = replica.ledger.base() == sequence;
         let mut signers = Vec::new();
         for it in executed.iter().flat_map(|request| replica.gateway.handle_executed(request)) {
             match it.client.claim {
@@ -179,25 +200,42 @@ impl LedgerService {
                 )),
             }
         }
+        if let Some(own) = executed.iter().rfind(|it| it.author == Author::Gateway(self.id))
+            && let (queued, 0) = replica.gateway.depth()
+        {
+            self.gathering.note_answered(
+                (own.heads.len() + queued).min(limits::LEDGER_REQUEST_MAX_ENTRIES),
+                now,
+            );
+        }
         signers.extend(replica.gateway.handle_refused(&decision.batch));
         self.keep_block(decision);
         for (id, claim) in signers.into_iter().filter_map(|it| Some((it.id, it.claim?))) {
             self.read(id, Query::Receipt(claim), now);
         }
+        if ends_epoch {
+            self.end_epoch(now);
+        }
+        self.end_polls(now);
     }
 
     /// Proposes the next request of the gateway; returns false if there is none, or if it was not accepted.
     pub(super) fn propose(&mut self, now: Instant) -> bool {
-        if self.lacks_room() {
+        let queued = self.depth().0;
+        if self.gathering.is_waiting(queued, now) || queued == 0 {
+            return false;
+        } else if self.lacks_room() {
             return self.refuse_waiting();
         }
         let Some(replica) = self.replica.as_mut().filter(|_| !self.is_held) else { return false };
-        let Some(request) = replica.gateway.poll_request(&replica.key, &self.keyring) else {
+        let Some(bft) = &mut replica.bft else { return false };
+        let Some(request) = replica.gateway.poll_request(&self.key, &self.keyring) else {
             return false;
         };
+        self.gathering.note_sent(now);
         // A client may have sent its signed request to another node as well; its execution answers this
         // client, too.
-        let proposed = replica.bft.propose(request.clone(), now);
+        let proposed = bft.propose(request.clone(), now);
         let is_taken = matches!(proposed, Ok(_) | Err(ProposeError::Known));
         if !is_taken {
             // Too many requests are pending here for other nodes. Try again when some have been executed.
@@ -226,6 +264,7 @@ impl LedgerService {
     ) {
         let sequence = certificate.sequence;
         let Some(replica) = &mut self.replica else { return };
+        let Some(bft) = &mut replica.bft else { return };
         if offset == 0 {
             replica.incoming.clear();
         }
@@ -239,19 +278,20 @@ impl LedgerService {
         let Ok(ledger) = ledger
             .and_then(|ledger| if is_it { Ok(ledger) } else { Err(base::codec::DecodeError) })
         else {
-            return replica.bft.handle_state_refused(sequence, now);
+            return bft.handle_state_refused(sequence, now);
         };
         replica.history.skip(&mut replica.ledger, ledger);
         replica.repair.wake(now);
         replica.reads.has_news = true;
         replica.copies.insert(sequence, state.clone());
         let lost: Vec<_> = replica.gateway.forget_in_flight().collect();
-        replica.bft.handle_state_installed(sequence, now);
+        bft.handle_state_installed(sequence, now);
         for Writer { id, .. } in lost {
             self.outputs.push_back(Effect::Respond(id, UNKNOWN_OUTCOME));
         }
         // Later decisions follow this state in the log.
         self.archive(&Archived::State { certificate, state });
+        self.end_polls(now);
     }
 
     fn note_event(&mut self, event: Event) {
@@ -265,7 +305,7 @@ impl LedgerService {
                 }
                 Level::Warn
             }
-            Event::FalseVote { .. } => Level::Warn,
+            Event::FalseVote { .. } | Event::Untimely { .. } => Level::Warn,
             Event::Diverged { .. } | Event::Forked { .. } | Event::Abstaining => Level::Error,
             Event::StateRefused { .. } => Level::Warn,
             Event::SigningAgain { .. } => {

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use kv::command::Spec;
 use net::http;
+use service::query::parameters;
 use service::{
     Account, Definition, ErrorCode, Route, ServiceError, ShellCommand, Start, Started, Stop,
     VolumeDefinition,
@@ -24,7 +25,11 @@ pub const DEFINITION: Definition = Definition {
     ],
     shell: SHELL,
     routes: &[
-        Route::page("/v1/ledger", "bft.status"),
+        Route::new("GET", "/v1/ledger", "bft.status", page),
+        Route::page("/v1/ledger/members", "ledger.members"),
+        Route::new("GET", "/v1/ledger/consistency", "ledger.consistency", |request, _| {
+            parameters(request, &["from", "to"])
+        }),
         Route::new("POST", "/v1/ledger", "ledger.append", entry),
         Route::page("/v1/ledger/verify", "bft.verify"),
         Route::new("POST", "/v1/ledger/verify", "bft.verify", |_, _| {
@@ -34,7 +39,7 @@ pub const DEFINITION: Definition = Definition {
             Ok(Vec::from([Bytes::copy_from_slice(position.as_bytes())]))
         }),
     ],
-    absence: "this node does not take part in the ledger: only founding nodes that were given keys do",
+    absence: "this node does not take part in the ledger: it was given no keys",
     account: Account::Own("ledger", |extra_bytes| 1_280 * 1024 + extra_bytes / 64),
     volumes: &[volume(Kind::SIGNED), volume(Kind::ENTRIES)],
     locate_volumes: |disk| {
@@ -63,6 +68,7 @@ const SHELL: &[ShellCommand] = &[
     #[cfg(feature = "adversary")]
     ShellCommand::new("bft adversary", "LIE|off", "bft.adversary", "make this node lie"),
     ShellCommand::new("ledger append", "ENTRY", "ledger.append", "append an entry, for good"),
+    ShellCommand::new("ledger dismiss", "NODE", "ledger.dismiss", "consent to a replica leaving"),
     ShellCommand::new("ledger get", "POSITION", "ledger.get", "read an entry"),
     ShellCommand::new(
         "ledger proof",
@@ -71,6 +77,13 @@ const SHELL: &[ShellCommand] = &[
         "read an entry with its certificate",
     ),
 ];
+
+/// The arguments of a query for entries. Without any of them it is one for the status, which ignores others.
+fn page(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+    let names = ["from", "limit", "wait", "client", "sequence"];
+    let is_query = request.parameters().any(|(name, _)| names.contains(&name));
+    if is_query { parameters(request, &names) } else { Ok(Vec::new()) }
+}
 
 /// HTTP headers of an entry that its client has signed, in the order of the arguments.
 const SIGNED_FIELDS: [&str; 3] = ["coterie-client", "coterie-sequence", "coterie-signature"];
@@ -98,11 +111,13 @@ fn start(mut start: Start<'_>) -> Started {
     else {
         return Err(Stop::Disk(NO_PARTITION.into()));
     };
-    let region = Region { signed: signed.partition, entries: entries.partition };
+    let partitions = Vec::from_iter(start.volumes.iter().map(|volume| volume.partition));
+    let region = Region::among(&partitions).ok_or(Stop::Disk(NO_PARTITION.into()))?;
     let disk = (region, [signed.blocks.clone(), entries.blocks.clone()], start.may_format);
     let service = LedgerService::new((start.id, start.cluster), identity, disk, start.seed);
     let mut service = Box::new(service.map_err(Stop::Settings)?);
     service.is_held = true;
+    service.dates = bft::Dates { own_ms: start.wall_ms, common_ms: start.wall_ms };
     service.observation.0 = Some(start.probe.clone());
     Ok(Some(service))
 }

@@ -12,8 +12,10 @@ use store::{Record, Recovered, Store};
 
 use super::region::Part;
 
-/// All records have the same term, because none is ever replaced.
-const TERM: Term = Term(1);
+/// No record is ever replaced, so its term is free to say that its requests need no verification. Its kind
+/// cannot: the verifiers of releases up to 0.2.0 count a timestamp as an invalid request.
+pub(super) const VERIFIED: Term = Term(2);
+pub(super) const PLAIN: Term = Term(1);
 /// Maximum overhead of a record: a header, and partially used sectors at both ends.
 const RECORD_MAX_BYTES: u64 = 64 + 2 * block::SECTOR_BYTES as u64;
 
@@ -56,7 +58,7 @@ impl Log {
             wanted_kinds: &[],
             may_format,
             has_snapshots: false,
-            others: Vec::new(),
+            others: part.extensions().to_vec(),
         };
         let store = Store::new(config, blocks).map_err(|error| format!("{error}"))?;
         Ok(Log { part, store, found: None, next: LogIndex(1), issued: 0, durable: 0, scrub: None })
@@ -86,10 +88,18 @@ impl Log {
 
     /// Appends records in one write, and returns the index of the first.
     pub(super) fn append(&mut self, records: Vec<(u8, Bytes)>) -> Result<LogIndex, Full> {
+        self.append_as(PLAIN, records)
+    }
+
+    pub(super) fn append_as(
+        &mut self,
+        term: Term,
+        records: Vec<(u8, Bytes)>,
+    ) -> Result<LogIndex, Full> {
         let indices = (self.next.0..).map(LogIndex);
         let records: Vec<Record> = indices
             .zip(records)
-            .map(|(index, (kind, payload))| Record { index, term: TERM, kind, payload })
+            .map(|(index, (kind, payload))| Record { index, term, kind, payload })
             .collect();
         let (first, count) = (self.next, records.len() as u64);
         self.store.persist(self.issued + 1, None, records).map_err(|_| Full)?;

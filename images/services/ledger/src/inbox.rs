@@ -17,6 +17,10 @@ pub(super) struct Inbox {
     /// The peer that was served last.
     last: Option<NodeId>,
     bytes: usize,
+    /// The latest messages of a later epoch.
+    early: VecDeque<(NodeId, Bytes)>,
+    /// What the tables of keys take of its memory.
+    lent_bytes: usize,
     dropped: u64,
 }
 
@@ -32,7 +36,7 @@ impl Inbox {
         let queue = self.queues.entry(from).or_default();
         if queue.messages.len() >= limits::BFT_INBOX_MESSAGES_MAX
             || queue.bytes >= limits::BFT_INBOX_MAX_BYTES
-            || self.bytes >= limits::BFT_INBOX_ALL_MAX_BYTES && queue.bytes > 0
+            || self.bytes + self.lent_bytes >= limits::BFT_INBOX_ALL_MAX_BYTES && queue.bytes > 0
         {
             self.dropped += 1;
             return;
@@ -40,6 +44,27 @@ impl Inbox {
         queue.bytes += content.len();
         self.bytes += content.len();
         queue.messages.push_back(content);
+    }
+
+    /// Keeps a message for the next epoch. Losing it only costs time.
+    pub(super) fn keep_early(&mut self, from: NodeId, content: Bytes) {
+        self.early.push_back((from, content));
+        while self.early.len() > limits::BFT_INBOX_MESSAGES_MAX
+            || self.early.iter().map(|it| it.1.len()).sum::<usize>() > limits::BFT_BATCH_MAX_BYTES
+        {
+            self.early.pop_front();
+        }
+    }
+
+    /// This group takes over.
+    pub(super) fn begin_epoch(&mut self, keyring: &crypto::Keyring) {
+        let lendable = limits::BFT_INBOX_ALL_MAX_BYTES - limits::BFT_BATCH_MAX_BYTES;
+        self.lent_bytes =
+            keyring.spare_table_bytes().map_or(0, |spare| lendable.saturating_sub(spare));
+        self.queues.retain(|_, queue| !queue.messages.is_empty());
+        core::mem::take(&mut self.early)
+            .into_iter()
+            .for_each(|(from, content)| self.push(from, content));
     }
 
     /// The next message in round-robin order.
@@ -67,7 +92,6 @@ impl Inbox {
     }
 
     pub(super) fn check_invariants(&self) {
-        assert!(self.queues.len() < limits::BFT_REPLICAS_MAX, "members alone have queues");
         let bytes = self.queues.values().map(|queue| queue.bytes);
         assert_eq!(self.bytes, bytes.sum::<usize>());
         for queue in self.queues.values() {

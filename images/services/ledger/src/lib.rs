@@ -14,6 +14,9 @@
 //! reserved for everything that honest nodes may have in flight. If malicious nodes have used that up, or the
 //! signature log is full, the replica stops taking part and only serves existing entries.
 //!
+//! The replicas change with the cluster (`membership`, `epochs`). Third parties get `compact` proofs, which
+//! `certifying` and `proving` make on request.
+//!
 //! Missing and damaged blocks are fetched from other replicas (`repair`). A log that cannot be opened at all
 //! disables the ledger on this node and nothing else, and `bft status` shows the reason.
 #![cfg_attr(not(test), no_std)]
@@ -24,16 +27,26 @@ extern crate alloc;
 mod appending;
 #[cfg(feature = "adversary")]
 mod byzantine;
+mod certifying;
+mod collection;
 mod command;
+mod compact;
 mod deciding;
 mod definition;
 mod disk_log;
+mod epochs;
+mod gathering;
 mod history;
 mod inbox;
+mod lineage;
 mod loading;
+mod membership;
 mod metrics;
 mod peers;
+mod polling;
+mod positions;
 mod proof;
+mod proving;
 mod reading;
 mod region;
 mod renewal;
@@ -46,39 +59,41 @@ mod tests;
 mod verifying;
 mod views;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{ClusterId, Instant, LiteMap, NodeId, limits};
-use bft::{BftNode, FaultBound, Message, Quorums, Sequence};
+use bft::{BftNode, Dates, Message, Quorums, Sequence};
 use block::BlockCompletion;
 use bytes::Bytes;
 use crypto::{Digest, Keyring, SigningKey};
-use ledger::{Author, Exchange, Gateway, Ledger};
+use ledger::{Gateway, Ledger};
 use log::Level;
 use pool::Pool;
 use service::{Effect, Event, Identity, Request, RequestId, Response, Service};
 use telemetry::Page;
 
 use command::Command;
+pub use compact::changes_proof;
 pub use definition::DEFINITION;
 use disk_log::Log;
 use history::History;
 use inbox::Inbox;
 use loading::Loading;
+pub use membership::VERSION;
 pub use proof::entry_proof;
 pub use region::{Part, Region};
 use signing::Signing;
-pub use signing::encode as signed_record;
+pub use signing::{encode as signed_record, marked_epoch};
 use verifying::Verification;
 
 /// Record kinds in the signature log.
 mod kind {
     /// A [`bft::Record`].
     pub(super) const SIGNED: u8 = 1;
-    /// No content: all records before this one are obsolete.
+    /// All records before this one are obsolete. Its content is the epoch of those behind it, unless 0.
     pub(super) const AGAIN: u8 = 2;
 }
 
@@ -95,14 +110,19 @@ const ROOM_MIN_SHARE: u64 = 8;
 #[derive(Debug)]
 pub(crate) struct LedgerService {
     id: NodeId,
+    key: SigningKey,
+    /// The replicas, as far as this node has executed.
     keyring: Keyring,
-    quorums: Quorums,
+    membership: membership::Membership,
+    /// The peers that were reported gone, and have been silent since.
+    gone: BTreeSet<NodeId>,
+    dates: Dates,
+    /// By their deadlines.
+    polls: Vec<polling::Poll>,
     /// The signature log and the entry log.
     signed: Log,
     entries: Log,
     seed: u64,
-    /// The keys, until the disk has been read.
-    keys: Option<[SigningKey; 2]>,
     loading: Option<Loading>,
     replica: Option<Participant>,
     /// Why the ledger is disabled on this node.
@@ -111,6 +131,7 @@ pub(crate) struct LedgerService {
     is_held: bool,
     messages_refused: u64,
     inbox: Inbox,
+    gathering: gathering::Gathering,
     /// The reads of the entry log that are in progress.
     purposes: LiteMap<u64, storage::Purpose>,
     /// Whether the room in the signature log must be computed again.
@@ -128,11 +149,13 @@ pub(crate) struct LedgerService {
 /// The participant in consensus, which exists once the disk has been read.
 #[derive(Debug)]
 struct Participant {
-    bft: BftNode,
+    /// `None` while this node only follows, and during a handover.
+    bft: Option<BftNode>,
+    handover: Option<epochs::Handover>,
+    certifier: certifying::Certifier,
+    prover: proving::Prover,
     ledger: Ledger,
     gateway: Gateway<appending::Writer>,
-    /// Signs the requests of the gateway.
-    key: SigningKey,
     /// Snapshots of the state at checkpoints.
     copies: BTreeMap<Sequence, Bytes>,
     /// A state transfer in progress.
@@ -156,38 +179,9 @@ struct Participant {
 }
 
 impl Participant {
-    /// Handles a request from another node, either its own or a forwarded one. Returns false if it is
-    /// invalid. Requests without a valid signature are never ordered, because a decision takes up disk space
-    /// on every node forever.
-    fn take_request(
-        &mut self,
-        from: NodeId,
-        request: Bytes,
-        keyring: &Keyring,
-        now: Instant,
-    ) -> bool {
-        // A known request need not be verified again.
-        if self.bft.knows_request(&request) {
-            return true;
-        }
-        let requester = match ledger::Request::read(&request).map(|request| request.author) {
-            Ok(Author::Gateway(gateway)) => gateway,
-            Ok(Author::Client(_)) => from,
-            Err(_) => {
-                self.bft.note_verified(from, false);
-                return false;
-            }
-        };
-        // Nor is it verified if there is no room for it.
-        if !self.bft.has_room_for(requester) {
-            return false;
-        }
-        let is_good = ledger::Request::open(&request, keyring).is_some();
-        self.bft.note_verified(from, is_good);
-        if is_good {
-            self.bft.handle_request_of(requester, from, request, now);
-        }
-        is_good
+    /// Consensus, if this node takes part in it.
+    fn active(&mut self) -> Option<&mut BftNode> {
+        self.bft.as_mut().filter(|_| self.full.is_none())
     }
 }
 
@@ -196,8 +190,8 @@ impl Participant {
 enum Damage {
     /// It is intact.
     None,
-    /// Records were lost. It must not be rewritten, because the result would look intact.
-    Abstaining,
+    /// Records of epochs up to this one were lost. It must not be rewritten, or it would look intact.
+    Abstaining { up_to: u64 },
     /// The lost records are obsolete by now, or still in memory, so it can be rewritten.
     Settled,
 }
@@ -216,27 +210,33 @@ impl LedgerService {
     ) -> Result<LedgerService, String> {
         #[cfg(feature = "adversary")]
         let byzantine =
-            byzantine::Byzantine::new((id, &identity.keyring), identity.adversary_key, seed);
-        let Identity { keys, keyring, .. } = identity;
-        let quorums = Quorums::of(keyring.size(), FaultBound::Quarter);
-        let quorums = quorums.map_err(|error| format!("{error}"))?;
+            byzantine::Byzantine::new((id, &identity.keyring), identity.key.clone(), seed);
+        let Identity { key, invitation, keyring } = identity;
+        let membership = membership::Membership::new(keyring.clone(), invitation.clone().into());
+        if !membership.is_invited(id, key.verifying_key().to_bytes(), &invitation) {
+            return Err(format!("the file with the keys has no valid invitation for node {id}"));
+        }
         let [signed, entries] = region.parts();
         let signed = Log::new((id, cluster), signed, blocks, may_format)?;
         let entries = Log::new((id, cluster), entries, entry_blocks, may_format)?;
         Ok(LedgerService {
             id,
             keyring,
-            quorums,
+            key,
+            membership,
+            gone: BTreeSet::new(),
+            dates: Dates::default(),
+            polls: Vec::new(),
             signed,
             entries,
             seed,
-            keys: Some(keys),
             loading: None,
             replica: None,
             reason: None,
             is_held: false,
             messages_refused: 0,
             inbox: Inbox::default(),
+            gathering: Default::default(),
             purposes: LiteMap::new(),
             have_logs_changed: false,
             warnings: 0,
@@ -249,7 +249,20 @@ impl LedgerService {
     }
 
     pub(crate) fn bft(&self) -> Option<&BftNode> {
-        self.replica.as_ref().map(|replica| &replica.bft)
+        self.replica.as_ref()?.bft.as_ref()
+    }
+
+    pub(crate) fn quorums(&self) -> Quorums {
+        ledger::quorums(&self.keyring)
+    }
+
+    fn active(&mut self) -> Option<&mut BftNode> {
+        self.replica.as_mut()?.active()
+    }
+
+    fn set_dates(&mut self, dates: Dates) {
+        self.dates = dates;
+        self.active().into_iter().for_each(|bft| bft.set_dates(dates));
     }
 
     pub(crate) fn ledger(&self) -> Option<&Ledger> {
@@ -274,61 +287,23 @@ impl LedgerService {
         self.replica.as_ref().map_or((0, 0), |replica| replica.gateway.depth())
     }
 
-    /// Processes the next queued message, if the budget of this iteration allows another signature check.
-    /// Returns false if it does not, or if the queue is empty.
-    fn look_at_next(&mut self, now: Instant) -> bool {
-        let Some(replica) = &mut self.replica else { return false };
-        if replica.full.is_none() && (replica.bft.is_busy() || replica.bft.is_spent()) {
-            return false;
-        }
-        let Some((from, content)) = self.inbox.pop() else { return false };
-        if Exchange::is_one(&content) {
-            match Exchange::decode(&content) {
-                Ok(message) => self.handle_exchange(from, message, now),
-                Err(_) => self.messages_refused += 1,
-            }
-            return true;
-        }
-        match Message::decode(&content) {
-            _ if replica.full.is_some() => {}
-            Ok(Message::Request(request)) => {
-                let is_taken = replica.take_request(from, request, &self.keyring, now);
-                self.messages_refused += u64::from(!is_taken);
-            }
-            Ok(message) => replica.bft.handle_message(from, message, now),
-            Err(_) => self.messages_refused += 1,
-        }
-        true
-    }
-
-    /// Disables the ledger on this node. Pending requests time out.
+    /// Disables the ledger on this node. Pending appends time out.
     fn stop(&mut self, reason: String) {
         self.log(Level::Error, format!("{reason}: the ledger is disabled on this node"));
-        (self.replica, self.loading, self.keys) = (None, None, None);
-        self.reason = Some(reason);
+        (self.loading, self.reason) = (None, Some(reason));
+        // Long polls have no timeout of their own.
+        let mut readers = Vec::from_iter(self.polls.drain(..).map(|poll| poll.id));
+        if let Some(replica) = self.replica.take() {
+            readers.extend(
+                replica.reads.clients().chain(replica.prover.drafts.iter().map(|it| it.id)),
+            );
+        }
+        self.outputs.extend(readers.into_iter().map(|id| Effect::Respond(id, views::NO_REPLICA)));
         self.outputs.push_back(Effect::Signed(None));
     }
 
     fn log(&mut self, level: Level, text: String) {
         self.outputs.push_back(Effect::Log(level, text));
-    }
-
-    fn handle_message(&mut self, from: NodeId, content: Bytes) {
-        let Some(replica) = &self.replica else {
-            return;
-        };
-        if replica.bft.is_muted(from) {
-            return; // So is whoever is no member.
-        }
-        #[cfg(feature = "adversary")]
-        self.byzantine.hear(&content);
-        self.inbox.push(from, content);
-    }
-
-    fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
-        if let Some(replica) = self.replica.as_mut().filter(|replica| replica.full.is_none()) {
-            replica.bft.handle_peer_unreachable(peer, now);
-        }
     }
 
     fn handle_completion(
@@ -355,7 +330,23 @@ impl Service for LedgerService {
             Event::Message(from, content) => self.handle_message(from, content),
             Event::Disk(completion) => _ = self.handle_completion(completion, now),
             Event::Unreachable(peer) => self.handle_peer_unreachable(peer, now),
-            Event::Admitted(is_admitted) => self.is_held = !is_admitted,
+            Event::Admitted(is_admitted) => {
+                self.is_held = !is_admitted;
+                self.membership.wake(now);
+            }
+            Event::Roster(roster) => self.handle_roster(roster, now),
+            Event::Date(nanos) => {
+                self.set_dates(Dates { common_ms: nanos / 1_000_000, ..self.dates })
+            }
+            Event::OwnDate(nanos) => {
+                self.set_dates(Dates { own_ms: nanos / 1_000_000, ..self.dates })
+            }
+            Event::Cancelled(id) => {
+                self.polls.retain(|poll| poll.id != id);
+                self.replica
+                    .iter_mut()
+                    .for_each(|it| it.prover.drafts.retain(|draft| draft.id != id));
+            }
             Event::Rejected => {
                 self.is_held = true;
                 self.stop("this node has lost state".into());
@@ -371,27 +362,40 @@ impl Service for LedgerService {
         self.send_due_forgeries(now);
         self.verify_on(now);
         self.repair_on(now);
+        self.change_on(now);
+        self.prove_on(now);
+        self.certify_on(now);
+        if self.polls.first().is_some_and(|poll| poll.deadline <= now) {
+            self.end_polls(now);
+        }
         if let Some(Participant { reads, .. }) = &mut self.replica {
             reads.has_news |= reads.due().is_some_and(|due| due <= now);
         }
-        if let Some(replica) = &mut self.replica
-            && replica.full.is_none()
-            && replica.bft.poll_timeout().is_some_and(|at| at <= now)
+        if let Some(bft) =
+            self.active().filter(|bft| bft.poll_timeout().is_some_and(|at| at <= now))
         {
-            replica.bft.handle_timeout(now);
+            bft.handle_timeout(now);
         }
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let replica = self.replica.as_ref().filter(|replica| replica.full.is_none());
-        let bft = replica.and_then(|replica| replica.bft.poll_timeout());
-        #[cfg(feature = "adversary")]
-        let bft = Instant::earliest([bft, self.byzantine.deadline()]);
-        let stores = [&self.signed, &self.entries].map(Log::poll_timeout);
-        let reads = self.replica.as_ref().and_then(|replica| replica.reads.due());
-        let others =
-            [self.verification_due(), reads, replica.and_then(|replica| replica.repair.due())];
-        Instant::earliest([Instant::earliest(stores), bft, Instant::earliest(others)])
+        let stores = Instant::earliest([&self.signed, &self.entries].map(Log::poll_timeout));
+        let Some(replica) = &self.replica else { return stores };
+        let active = Some(replica).filter(|replica| replica.full.is_none());
+        Instant::earliest([
+            stores,
+            active.and_then(|replica| replica.bft.as_ref()?.poll_timeout()),
+            active.and_then(|replica| replica.repair.due()),
+            #[cfg(feature = "adversary")]
+            self.byzantine.deadline(),
+            self.verification_due(),
+            self.membership.due(),
+            self.gathering.due(),
+            self.polls.first().map(|poll| poll.deadline),
+            replica.reads.due(),
+            replica.certifier.due(),
+            replica.prover.due(),
+        ])
     }
 
     fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
@@ -408,9 +412,7 @@ impl Service for LedgerService {
                 continue;
             }
             let replica = self.replica.as_mut()?;
-            if let Some(output) =
-                replica.full.is_none().then(|| replica.bft.poll_output()).flatten()
-            {
+            if let Some(output) = replica.active().and_then(BftNode::poll_output) {
                 self.take_from_bft(output, now);
             } else if !(self.make_room()
                 || self.look_at_next(now)
@@ -437,9 +439,9 @@ impl Service for LedgerService {
         self.signed.check_invariants();
         self.entries.check_invariants();
         self.inbox.check_invariants();
-        if let Some(replica) = &self.replica {
-            replica.bft.check_invariants();
-            assert!(replica.ledger.applied() <= replica.bft.executed());
+        if let Some((bft, ledger)) = self.bft().zip(self.ledger()) {
+            bft.check_invariants();
+            assert!(ledger.applied() <= bft.executed());
         }
     }
 

@@ -6,17 +6,17 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, limits};
-use bft::{BftNode, Config, FaultBound, Restored, Sequence, SigningRecord};
+use bft::Sequence;
 use bytes::Bytes;
-use crypto::Digest;
 use ledger::{Archived, Decision, Gateway, Ledger};
 use log::Level;
 use store::{Record, Recovered};
 
+use super::disk_log::VERIFIED;
 use super::history::History;
 use super::reading::Reads;
 use super::repair::Repair;
-use super::signing::Signing;
+use super::signing::{Signing, marked_epoch};
 use super::{Damage, LedgerService, Participant, kind};
 
 /// ID of the reads during startup; there is one at a time.
@@ -112,30 +112,13 @@ impl LedgerService {
 
     /// Everything has been read: starts the replica in its previous state.
     fn begin(&mut self, now: Instant) {
-        let (Some(loading), Some([signs, seals])) = (self.loading.take(), self.keys.take()) else {
-            return;
-        };
+        let Some(loading) = self.loading.take() else { return };
         let Loading { epoch, signing, is_damaged, ledger, decided, history, copies, .. } = loading;
-        let record = match is_damaged {
-            false => SigningRecord::Intact(signing.records().into_iter().chain(decided).collect()),
-            true => SigningRecord::Damaged { view: None },
-        };
-        let applied = ledger.applied();
-        let restored = Restored { applied, record };
-        let config = Config::new(self.id, self.keyring.clone(), FaultBound::Quarter);
-        let bft =
-            config.and_then(|config| BftNode::restore(config, signs, restored, self.seed, now));
-        let mut bft = match bft {
-            Ok(bft) => bft,
-            Err(error) => return self.stop(format!("{error}")),
-        };
-        // The node may have crashed after writing the entries, but before reporting the checkpoint.
-        for (sequence, copy) in &copies {
-            bft.handle_checkpoint(*sequence, Digest::of(copy));
-        }
-        let view = bft.status().view;
-        let text = format!("{} entries in {applied} batches, view {view}", ledger.length());
-        self.log(Level::Info, text);
+        let (applied, length) = (ledger.applied(), ledger.length());
+        self.keyring = ledger.keyring().clone();
+        // It has signed in no epoch whose beginning was not on its disk.
+        let is_whole = history.catalog.damaged().is_empty() && history.catalog.last() <= applied.0;
+        let up_to = if is_whole { self.keyring.epoch() } else { u64::MAX };
         if let count @ 1.. = history.catalog.damaged().len() {
             self.log(Level::Error, format!("damaged records in the entry log: {count}"));
         }
@@ -144,13 +127,13 @@ impl LedgerService {
         if history.catalog.last().max(applied.0) > 0 || !history.catalog.damaged().is_empty() {
             repair.wake(now);
         }
-        self.have_logs_changed = true;
-        bft.set_room(0);
         self.replica = Some(Participant {
-            bft,
+            bft: None,
+            handover: None,
+            certifier: Default::default(),
+            prover: Default::default(),
             ledger,
             gateway: Gateway::new(self.id, epoch),
-            key: seals,
             copies,
             incoming: Vec::new(),
             history,
@@ -159,12 +142,19 @@ impl LedgerService {
             verification: None,
             signing,
             renewal: None,
-            damage: if is_damaged { Damage::Abstaining } else { Damage::None },
+            damage: if is_damaged { Damage::Abstaining { up_to } } else { Damage::None },
             tickets: VecDeque::new(),
             checkpoints: VecDeque::new(),
             full: None,
             equivocated: None,
         });
+        self.replica
+            .iter_mut()
+            .filter(|_| length > 0)
+            .for_each(|replica| replica.prover.note_entries(now));
+        self.begin_epoch(decided.into(), now);
+        let view = self.bft().map_or(0, |bft| bft.status().view.0);
+        self.log(Level::Info, format!("{length} entries in {applied} batches, view {view}"));
     }
 }
 
@@ -194,8 +184,9 @@ impl Loading {
                 self.signing.log(bft::Record::decode(&record.payload).ok()?, length);
             }
             // Earlier damage is obsolete, too.
-            kind::AGAIN => (self.signing, self.is_damaged) = (Signing::default(), false),
-            _ => return None,
+            _ => {
+                (self.signing, self.is_damaged) = (Signing::of_epoch(marked_epoch(&record)?), false)
+            }
         }
         Some(())
     }
@@ -204,11 +195,14 @@ impl Loading {
         let archived = Archived::decode(record.kind, &record.payload).ok()?;
         self.history.catalog.add(record.index.0, &archived);
         match archived {
-            Archived::Decision { decision, is_clean } => self.take_decision(&decision, is_clean),
+            Archived::Decision { decision, is_clean } => {
+                self.take_decision(&decision, is_clean || record.term == VERIFIED)
+            }
             Archived::Checkpoint(proof) => self.copies = self.copies.split_off(&proof.sequence),
             Archived::State { state, .. } => {
                 let ledger = Ledger::restore(&state, self.ledger.keyring().clone()).ok()?;
                 self.history.skip(&mut self.ledger, ledger);
+                self.copies.retain(|at, _| *at > self.ledger.base());
                 self.copies.insert(self.ledger.applied(), state);
             }
             Archived::Void(_) => {}
@@ -223,7 +217,16 @@ impl Loading {
         if number != self.ledger.applied().next() {
             return self.history.fill(decision, is_clean);
         }
-        self.history.log(number.0, &self.ledger.apply_stored(decision, is_clean));
+        self.history.positions.add(
+            number.0,
+            &decision.batch,
+            &self.ledger.apply_stored(decision, is_clean),
+        );
+        if self.ledger.base() == number {
+            self.history.lineage.note(&self.ledger);
+            self.decided.clear();
+            return self.copies.clear();
+        }
         if number.0.is_multiple_of(limits::BFT_CHECKPOINT_EVERY) {
             self.copies =
                 self.copies.split_off(&Sequence(number.0.saturating_sub(limits::BFT_WINDOW)));

@@ -27,7 +27,9 @@ pub(super) fn write(service: &LedgerService, page: &mut Page) {
     page.gauge("coterie_ledger_damaged_records", "Records that wait for their repair.", damaged);
     let help = "Missing blocks fetched from other nodes.";
     page.counter("coterie_ledger_fetched_blocks_total", help, replica.repair.fetched);
-    let status = replica.bft.status();
+    page.gauge("coterie_ledger_epoch", "Changes of the replicas so far.", service.keyring.epoch());
+    page.gauge("coterie_ledger_replicas", "Replicas of the ledger.", service.keyring.size());
+    let Some(status) = replica.bft.as_ref().map(bft::BftNode::status) else { return };
     let counters = status.counters;
     page.gauge("coterie_bft_view", "Current view.", status.view);
     page.gauge(

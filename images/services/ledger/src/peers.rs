@@ -1,9 +1,12 @@
-//! Dispatches the messages of other replicas that are not part of consensus, and sends them blocks.
+//! Dispatches the messages of other nodes, and sends them blocks.
 
 use alloc::vec::Vec;
 
 use base::{Instant, NodeId, limits};
-use ledger::Exchange;
+use bft::{BftNode, Message};
+use bytes::Bytes;
+use crypto::Keyring;
+use ledger::{Author, Change, Exchange, Request};
 use service::{Delivery, Effect};
 use store::Record;
 
@@ -11,17 +14,122 @@ use crate::LedgerService;
 use crate::reading::{Query, Read, Requester};
 use crate::storage::Purpose;
 
+/// Handles a request from another replica, either its own or a forwarded one. Returns false if it is invalid.
+/// Requests without a valid signature are never ordered, because a decision takes up disk space on every node
+/// forever.
+fn take_request(
+    bft: &mut BftNode,
+    from: NodeId,
+    request: Bytes,
+    keyring: &Keyring,
+    now: Instant,
+) -> bool {
+    // A known request need not be verified again.
+    if bft.knows_request(&request) {
+        return true;
+    }
+    let requester = match Request::read(&request).map(|request| request.author) {
+        Ok(Author::Gateway(gateway)) => gateway,
+        Ok(Author::Client(_)) | Err(_) => from,
+    };
+    // Nor is it verified if there is no room for it.
+    if !bft.has_room_for(requester) {
+        return false;
+    }
+    let (is_good, signatures) = match Change::read(&request) {
+        Some(change) => (change.verify(keyring).is_some(), change.endorsement.signatures().len()),
+        None => (Request::open(&request, keyring).is_some(), 1),
+    };
+    (0..signatures).for_each(|_| bft.note_verified(from, is_good));
+    if is_good {
+        bft.handle_request_of(requester, from, request, now);
+    }
+    is_good
+}
+
 impl LedgerService {
     pub(crate) fn send(&mut self, to: NodeId, message: &Exchange) {
         self.outputs.push_back(Effect::Send(to, Delivery::Prompt, message.encode()));
     }
 
-    pub(crate) fn handle_exchange(&mut self, from: NodeId, message: Exchange, now: Instant) {
-        let Some(replica) = &mut self.replica else { return };
-        let needs_disk = matches!(message, Exchange::AskEntry { .. } | Exchange::AskBlocks { .. });
-        if needs_disk && !replica.bft.may_answer(from, now) {
-            return;
+    pub(crate) fn send_to_all(&mut self, nodes: Vec<NodeId>, message: &Exchange) {
+        let (others, content) =
+            (nodes.into_iter().filter(|node| *node != self.id), message.encode());
+        self.outputs.extend(others.map(|to| Effect::Send(to, Delivery::Prompt, content.clone())));
+    }
+
+    pub(crate) fn handle_message(&mut self, from: NodeId, content: Bytes) {
+        self.gone.remove(&from);
+        if self.replica.is_some() && !self.bft().is_some_and(|bft| bft.is_muted(from)) {
+            #[cfg(feature = "adversary")]
+            self.byzantine.hear(&content);
+            self.inbox.push(from, content);
         }
+    }
+
+    pub(crate) fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
+        self.gone.insert(peer);
+        self.active().into_iter().for_each(|bft| bft.handle_peer_unreachable(peer, now));
+    }
+
+    /// Processes the next queued message, if the budget of this iteration allows another signature check.
+    /// Returns false if it does not, or if the queue is empty.
+    pub(crate) fn look_at_next(&mut self, now: Instant) -> bool {
+        let is_between = self.replica.as_ref().is_none_or(|replica| replica.handover.is_some());
+        if is_between || self.active().is_some_and(|bft| bft.is_busy() || bft.is_spent()) {
+            return false;
+        }
+        let Some((from, content)) = self.inbox.pop() else { return false };
+        match Exchange::decode(&content) {
+            Ok(Exchange::Consensus { epoch, message }) if epoch == self.keyring.epoch() => {
+                self.handle_consensus(from, &message, now);
+            }
+            Ok(message) if self.may_answer(from, &message, now) => {
+                self.handle_exchange(from, message, now)
+            }
+            Ok(_) => {}
+            Err(_) => self.messages_refused += 1,
+        }
+        true
+    }
+
+    fn handle_consensus(&mut self, from: NodeId, content: &Bytes, now: Instant) {
+        let bft = self.replica.as_mut().and_then(|replica| replica.active());
+        let Some(bft) = bft.filter(|_| self.keyring.slot(from).is_some()) else { return };
+        match Message::decode(content) {
+            Ok(Message::Request(request)) => {
+                self.messages_refused +=
+                    u64::from(!take_request(bft, from, request, &self.keyring, now));
+            }
+            Ok(message) => bft.handle_message(from, message, now),
+            Err(_) => self.messages_refused += 1,
+        }
+    }
+
+    /// Limits the messages that cost a read or a signature. Only blocks are served outside of the group.
+    fn may_answer(&mut self, from: NodeId, message: &Exchange, now: Instant) -> bool {
+        let bft = self.replica.as_mut().and_then(|replica| replica.bft.as_mut());
+        let bft = bft.filter(|_| self.keyring.slot(from).is_some());
+        match *message {
+            Exchange::AskTreeHead { epoch, .. }
+            | Exchange::AskApproval { epoch, .. }
+            | Exchange::Signature { epoch, .. }
+                if epoch != self.keyring.epoch() =>
+            {
+                false
+            }
+            Exchange::AskEntry { .. }
+            | Exchange::AskTreeHead { .. }
+            | Exchange::AskApproval { .. } => bft.is_some_and(|bft| bft.may_answer(from, now)),
+            Exchange::AskBlocks { .. } => bft.is_none_or(|bft| bft.may_answer(from, now)),
+            _ => true,
+        }
+    }
+
+    #[inline(never)]
+    fn handle_exchange(&mut self, from: NodeId, message: Exchange, now: Instant) {
+        let Some(replica) = &mut self.replica else { return };
+        let applied = replica.ledger.applied().0;
         match message {
             Exchange::AskEntry { number, position, with_proof } => {
                 let (requester, query) =
@@ -37,6 +145,28 @@ impl LedgerService {
                 }
             }
             Exchange::Frontier { round, block } => replica.reads.note_frontier(from, round, block),
+            Exchange::Consensus { epoch, .. } if epoch < self.keyring.epoch() => {
+                let block = replica.ledger.base().0;
+                self.send(from, &Exchange::Progress { block });
+            }
+            Exchange::Consensus { .. } => {
+                replica.repair.note_progress(from, applied + 1, applied, now);
+                self.inbox.keep_early(from, message.encode());
+            }
+            Exchange::Following { block, key, invitation } => {
+                self.send(from, &Exchange::Progress { block: applied });
+                self.take_candidate(from, block, (key, &invitation), now);
+            }
+            Exchange::Progress { block } => replica.repair.note_progress(from, block, applied, now),
+            Exchange::AskTreeHead { size, .. } => {
+                let reach = replica.ledger.length() + limits::LEDGER_WAITING_MAX as u64;
+                replica.prover.build_up_to(size.min(reach), now);
+                replica.certifier.note_asked(from, size, now);
+            }
+            Exchange::AskApproval { members, .. } => self.approve(from, members),
+            Exchange::Signature { digest, signature, .. } => {
+                self.take_signature(from, digest, signature, now)
+            }
         }
     }
 

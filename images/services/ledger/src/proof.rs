@@ -54,6 +54,8 @@ pub fn entry_proof(
             "signatures": certificate.signatures.iter().map(|one| hex::encode(one.0))
                 .collect::<Vec<_>>(),
         },
+        "epoch": keyring.epoch(),
+        "time_ms": decision.batch.time_ms(),
         "group": format!("{}", keyring.group()),
     });
     Some(proof.to_string())

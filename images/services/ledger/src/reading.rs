@@ -11,22 +11,24 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, LiteMap, NodeId, limits};
 use crypto::Digest;
-use ledger::{AppendError, Author, Decision, Exchange, Request, chain};
+use ledger::{AppendError, Author, Decision, Exchange, Request};
 use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
 
-use crate::LedgerService;
-use crate::appending::{NOT_READY, receipt, refusal};
-use crate::history::Run;
+use crate::appending::{NO_SEAT, NOT_READY, receipt, refusal};
+use crate::compact::{Draft, Shown, changes_proof, empty_page};
 use crate::proof::entry_proof;
 use crate::storage::Purpose;
+use crate::{LedgerService, Participant};
 
 const WAIT: Duration = Duration::from_millis(limits::LEDGER_READ_WITHIN_MS);
 const ASK_EVERY: Duration = Duration::from_millis(limits::BFT_RESEND_EVERY_MS);
 
-const NOT_HERE: Response = Response::error(
+pub(crate) const NOT_HERE: Response = Response::error(
     ErrorCode::Busy,
     "this node is still fetching that entry from the others; try again, or ask another node",
 );
+const NOT_SIGNED: Response =
+    Response::Nothing("there is no entry of this client with this sequence");
 const NO_ENTRY: Response = Response::Nothing("there is no entry at this position yet");
 
 /// What is wanted.
@@ -38,6 +40,28 @@ pub(crate) enum Query {
     },
     /// The outcome of a signed append.
     Receipt(Box<Claim>),
+    /// See the commands with these names.
+    Page {
+        from: u64,
+        limit: u64,
+    },
+    Find(Author, u64),
+    Consistency {
+        from: u64,
+        to: Option<u64>,
+    },
+    Members,
+}
+
+/// What a read waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lack {
+    /// Later entries, or the confirmation that there are none.
+    Entries,
+    Block,
+    Certificate,
+    /// Its turn among the proofs.
+    Turn,
 }
 
 /// What a client has signed.
@@ -69,7 +93,7 @@ pub(crate) struct Read {
 /// The reads that wait, and the rounds of frontiers.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    waiting: Vec<Read>,
+    waiting: Vec<(Read, Lack)>,
     /// Whether they may have an answer now.
     pub(crate) has_news: bool,
     /// The last round that was begun, and the last one that a quorum has confirmed.
@@ -91,7 +115,16 @@ impl Reads {
     }
 
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.waiting.iter().map(|read| read.deadline).chain(self.ask_at).min()
+        self.waiting.iter().map(|(read, _)| read.deadline).chain(self.ask_at).min()
+    }
+
+    pub(crate) fn clients(&self) -> impl Iterator<Item = RequestId> {
+        self.waiting.iter().filter_map(|(read, _)| read.client())
+    }
+
+    /// The epoch has ended: another quorum has to answer.
+    pub(crate) fn forget_frontiers(&mut self) {
+        (self.frontiers, self.ask_at, self.has_news) = (LiteMap::new(), None, true);
     }
 
     pub(crate) fn note_frontier(&mut self, from: NodeId, round: u64, block: u64) {
@@ -114,44 +147,123 @@ impl LedgerService {
     }
 
     /// Answers a read, asks the disk, or lets it wait.
-    pub(crate) fn attempt(&mut self, read: Read, now: Instant) {
-        let Some(replica) = &mut self.replica else { return };
-        let (history, length) = (&replica.history, replica.ledger.length());
-        let run = match &read.query {
-            Query::Entry { position, .. } => history.find(*position),
-            Query::Receipt(claim) => history.find_signed(claim.author, claim.serial),
-        };
-        if let Some((run, records)) =
-            run.and_then(|run| Some((run, history.catalog.find(run.block)?)))
-        {
-            let decision = history.recent.get(&records.start).cloned();
-            let record = records.start..records.start + 1;
-            if decision.is_some() || !self.read_entries(record, Purpose::Entry(read.clone(), run)) {
-                self.answer(&read, run, decision);
-            }
+    pub(crate) fn attempt(&mut self, mut read: Read, now: Instant) {
+        let (Some(lack), Some(replica)) = (self.serve(&mut read, now), &mut self.replica) else {
             return;
+        };
+        let reads = &mut replica.reads;
+        if now < read.deadline && reads.waiting.len() < limits::LEDGER_WAITING_MAX {
+            reads.has_news |= lack == Lack::Entries && reads.ask_at.is_none();
+            return reads.waiting.push((read, lack));
         }
-        let (reads, is_beyond) = (&mut replica.reads, read.is_beyond(length));
-        let response = match &read.query {
+        let (length, hashed) = (replica.ledger.length(), replica.prover.tree.size());
+        let text = match lack {
+            Lack::Block => return self.tell(read.requester, NOT_HERE),
+            Lack::Entries => format!("this node is at position {length}, and may be behind"),
+            Lack::Certificate => format!(
+                "no quorum has signed the proof yet; {hashed} of {length} entries are indexed"
+            ),
+            Lack::Turn => "too many proofs are in progress".into(),
+        };
+        let error = ServiceError::of(ErrorCode::Busy, text + "; try again, or ask another node");
+        self.tell(read.requester, Response::Error(error));
+    }
+
+    /// Answers a read, or passes it on. Otherwise returns what it lacks.
+    fn serve(&mut self, read: &mut Read, now: Instant) -> Option<Lack> {
+        let Participant { history, ledger, reads, .. } = self.replica.as_ref()?;
+        let (length, is_current) = (ledger.length(), read.round <= reads.confirmed);
+        let response = match read.query {
             Query::Entry { position: 0, .. } => NO_ENTRY,
-            _ if is_beyond && read.round <= reads.confirmed => NO_ENTRY,
-            Query::Receipt(claim) if run.is_none() && !history.has_gaps() => {
-                let unfit = replica.ledger.judge(claim.author, claim.serial).err();
-                refusal(unfit.map_or(AppendError::Signature, AppendError::Unfit))
+            Query::Entry { position, .. } if position <= length => {
+                return self.read_block(read, position);
             }
-            _ if now < read.deadline && reads.waiting.len() < limits::LEDGER_WAITING_MAX => {
-                reads.has_news |= reads.ask_at.is_none();
-                return reads.waiting.push(read);
+            Query::Receipt(ref claim) => {
+                match history.positions.find_signed(claim.author, claim.serial) {
+                    Some(run) => return self.read_block(read, run.first),
+                    None if history.has_gaps() => return Some(Lack::Block),
+                    None => refusal(
+                        ledger
+                            .judge(claim.author, claim.serial)
+                            .err()
+                            .map_or(AppendError::Signature, AppendError::Unfit),
+                    ),
+                }
             }
-            _ if is_beyond => Response::Error(ServiceError::of(
-                ErrorCode::Busy,
-                format!(
-                    "this node is at position {length}, and may be behind; try again, or ask another node"
-                ),
-            )),
-            _ => NOT_HERE,
+            _ if !self.is_member() => NO_SEAT,
+            Query::Find(author, serial) if ledger.judge(author, serial).is_err() => {
+                match history.positions.find_signed(author, serial) {
+                    Some(run) => return self.prove(read, Shown::Entries, [run.first; 2], now),
+                    None if history.has_gaps() => return Some(Lack::Block),
+                    None => NOT_SIGNED,
+                }
+            }
+            // A page that reaches the head has all entries that were acknowledged before.
+            Query::Page { from, limit }
+                if from <= length && (is_current || from + limit <= length + 1) =>
+            {
+                return self.prove(read, Shown::Entries, [from, length.min(from + limit - 1)], now);
+            }
+            Query::Consistency { from, to }
+                if to.unwrap_or(from) <= length && (is_current || to.is_some()) =>
+            {
+                return self.prove(read, Shown::Ends, [from, to.unwrap_or(length)], now);
+            }
+            Query::Members => match history.lineage.all() {
+                Some(epochs) => Response::Json(changes_proof(epochs).into()),
+                None => return Some(Lack::Block),
+            },
+            _ if !is_current => return Some(Lack::Entries),
+            Query::Page { from, .. } => empty_page(from),
+            Query::Find(..) => NOT_SIGNED,
+            Query::Entry { .. } | Query::Consistency { .. } => NO_ENTRY,
         };
         self.tell(read.requester, response);
+        None
+    }
+
+    /// Answers with the block of a position, now or when it has been read.
+    fn read_block(&mut self, read: &Read, position: u64) -> Option<Lack> {
+        if let Some(response) = self.show(&read.query, position, &[]) {
+            self.tell(read.requester, response);
+            return None;
+        }
+        let history = &self.replica.as_ref()?.history;
+        let own = history.positions.find(position).and_then(|run| history.catalog.find(run.block));
+        let needs_head = !matches!(read.query, Query::Entry { with_proof: false, .. });
+        let first = if needs_head { history.records_for(position) } else { own.clone() };
+        let records = first
+            .zip(own)
+            .map(|(it, own)| it.start..if it.end == own.end { own.start + 1 } else { it.end });
+        let is_begun =
+            records.is_some_and(|it| self.read_entries(it, Purpose::Entry(read.clone(), position)));
+        (!is_begun).then_some(Lack::Block)
+    }
+
+    /// Begins a compact proof once there is a certificate for it.
+    fn prove(
+        &mut self,
+        read: &mut Read,
+        shown: Shown,
+        [from, last]: [u64; 2],
+        now: Instant,
+    ) -> Option<Lack> {
+        let replica = self.replica.as_mut()?;
+        // Its end must not move on while it waits.
+        read.query = match shown {
+            Shown::Entries => Query::Page { from, limit: last + 1 - from },
+            Shown::Ends => Query::Consistency { from, to: Some(last) },
+        };
+        let Some(certificate) = replica.certifier.latest.clone().filter(|it| it.size >= last)
+        else {
+            replica.certifier.begin(replica.ledger.length(), now);
+            return Some(Lack::Certificate);
+        };
+        if replica.prover.drafts.len() >= limits::LEDGER_WAITING_MAX {
+            return Some(Lack::Turn);
+        }
+        replica.prover.begin(Draft::new(read.client()?, shown, [from, last], certificate), now);
+        None
     }
 
     /// Attempts the waiting reads again if there is news. Returns whether it has done so.
@@ -161,12 +273,16 @@ impl LedgerService {
         if !core::mem::take(&mut reads.has_news) || !reads.are_waiting() {
             return false;
         }
-        if reads.frontiers.values().filter(|block| **block <= applied).count()
-            >= self.quorums.quorum()
-        {
+        let reached = reads
+            .frontiers
+            .iter()
+            .filter(|(node, block)| **block <= applied && self.keyring.slot(**node).is_some());
+        if reached.count() >= ledger::quorums(&self.keyring).quorum() {
             (reads.confirmed, reads.ask_at) = (reads.round, None);
         }
-        core::mem::take(&mut reads.waiting).into_iter().for_each(|read| self.attempt(read, now));
+        core::mem::take(&mut reads.waiting)
+            .into_iter()
+            .for_each(|(read, _)| self.attempt(read, now));
         self.ask_for_frontiers(now);
         true
     }
@@ -175,7 +291,7 @@ impl LedgerService {
         let own = self.frontier();
         let Some(replica) = &mut self.replica else { return };
         let reads = &mut replica.reads;
-        let is_needed = reads.waiting.iter().any(|read| read.is_beyond(replica.ledger.length()));
+        let is_needed = reads.waiting.iter().any(|(_, lack)| *lack == Lack::Entries);
         reads.has_news = false;
         match reads.ask_at {
             _ if !is_needed => return reads.ask_at = None,
@@ -186,11 +302,7 @@ impl LedgerService {
         let round = reads.round;
         reads.ask_at = Some(now + ASK_EVERY);
         own.into_iter().for_each(|block| reads.note_frontier(self.id, round, block));
-        for slot in 0..self.keyring.size() {
-            if let Some(peer) = self.keyring.member(slot).filter(|peer| *peer != self.id) {
-                self.send(peer, &Exchange::AskFrontier { round });
-            }
-        }
+        self.send_to_all(self.keyring.nodes(), &Exchange::AskFrontier { round });
     }
 
     /// This replica's frontier, unless it may have forgotten votes.
@@ -198,10 +310,19 @@ impl LedgerService {
         Some(self.bft().filter(|_| !self.is_held)?.frontier()?.0)
     }
 
-    /// Answers a read with its block.
-    pub(crate) fn answer(&mut self, read: &Read, run: Run, decision: Option<Decision>) {
-        let shown = decision.and_then(|decision| self.show(&read.query, run, &decision));
-        self.tell(read.requester, shown.unwrap_or(NOT_HERE));
+    /// Blocks were read for an entry. More may be needed, or one was damaged.
+    pub(crate) fn continue_read(
+        &mut self,
+        read: Read,
+        position: u64,
+        blocks: &[Decision],
+        now: Instant,
+    ) {
+        match self.show(&read.query, position, blocks) {
+            Some(response) => self.tell(read.requester, response),
+            None if now >= read.deadline + WAIT => self.tell(read.requester, NOT_HERE),
+            None => self.attempt(read, now),
+        }
     }
 
     fn tell(&mut self, requester: Requester, response: Response) {
@@ -218,42 +339,54 @@ impl LedgerService {
         }
     }
 
-    fn show(&self, query: &Query, run: Run, decision: &Decision) -> Option<Response> {
-        let request = Request::read(decision.batch.requests().get(run.index as usize)?).ok()?;
-        let (position, with_proof) = match query {
-            Query::Entry { position, with_proof } => (*position, *with_proof),
-            Query::Receipt(claim) => return claim.outcome(&request, run, decision),
+    /// The answer about an entry, unless it takes more than these blocks.
+    fn show(&mut self, query: &Query, position: u64, blocks: &[Decision]) -> Option<Response> {
+        let history = &mut self.replica.as_mut()?.history;
+        let run = history.positions.find(position)?;
+        let at = (position - run.first) as usize;
+        let request =
+            |decision: &Decision| Request::read(decision.batch.requests().get(run.index)?).ok();
+        if let Query::Entry { with_proof: false, .. } = query {
+            return request(history.block(run.block, blocks)?)?
+                .entries
+                .get(at)
+                .cloned()
+                .map(Response::Data);
+        }
+        let place = (position, history.entries(position, blocks)?.get(at)?.head);
+        let decision = history.block(run.block, blocks)?.clone();
+        let response = match query {
+            Query::Receipt(claim) => claim.outcome(&request(&decision)?, place, &decision),
+            _ => history
+                .keyring(run.block, &self.membership.founders, &self.keyring)
+                .and_then(|keyring| entry_proof(keyring, &decision, (run.index, at), place))
+                .map(|text| Response::Json(text.into())),
         };
-        let at = usize::try_from(position - run.first).ok()?;
-        if !with_proof {
-            return Some(Response::Data(request.entries.get(at)?.clone()));
-        }
-        let mut head = run.head;
-        for (index, entry) in request.entries.iter().enumerate().take(at + 1).skip(1) {
-            head = chain(head, run.first + index as u64, request.author, entry);
-        }
-        let text =
-            entry_proof(&self.keyring, decision, (run.index as usize, at), (position, head))?;
-        Some(Response::Json(text.into()))
+        response.or(Some(NOT_HERE))
     }
 }
 
 impl Read {
-    fn is_beyond(&self, length: u64) -> bool {
-        matches!(self.query, Query::Entry { position, .. } if position > length)
+    fn client(&self) -> Option<RequestId> {
+        if let Requester::Client(id) = self.requester { Some(id) } else { None }
     }
 }
 
 impl Claim {
-    fn outcome(&self, request: &Request, run: Run, decision: &Decision) -> Option<Response> {
+    fn outcome(
+        &self,
+        request: &Request,
+        (position, head): (u64, Digest),
+        decision: &Decision,
+    ) -> Option<Response> {
         if (request.author, request.serial) != (self.author, self.serial) {
             return None;
         }
         if Digest::of(request.entries.first()?) == self.entry {
-            return Some(receipt(run.first, run.head, decision));
+            return Some(receipt(position, head, decision));
         }
         let text =
-            format!("another entry of this client with this sequence is at position {}", run.first);
+            format!("another entry of this client with this sequence is at position {position}");
         Some(Response::Error(ServiceError::of(ErrorCode::Repeated, text)))
     }
 }

@@ -2,30 +2,37 @@
 //! neither can fill or damage the other. A quarter of the space is for the signature log, the rest for the
 //! entry log; each has its own store.
 //!
-//! When a disk grows, the partitions stay where they are, as the partition table says. Disks of format 3 have
-//! no table: there the ledger directly follows the replicated log and has a third of its size.
+//! When a disk grows, the partitions stay where they are, and the entry log gets its share of the new space
+//! as a further one. Disks of format 3 have no partition table: there the ledger directly follows the
+//! replicated log and has a third of its size.
+
+use alloc::vec::Vec;
 
 use block::{BlockCompletion, BlockRequest, Operation};
 use store::{Kind, Partition, Table};
 
 /// The ledger gets one quarter of the disk, and the signature log one quarter of that.
 const SHARE: u64 = 4;
+/// The partition table has room for so many. The disk doubles for each.
+const EXTENSIONS_MAX: usize = 12;
 /// Set in the tags of the disk requests of the entry log.
 const ENTRIES_MARK: u64 = 1 << 62;
 
 /// The ledger's partitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Region {
     pub(crate) signed: Partition,
     pub(crate) entries: Partition,
+    extensions: Vec<Partition>,
 }
 
 /// A partition as used by its store.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Part {
     first: u64,
     sectors: u64,
     mark: u64,
+    extensions: Vec<Partition>,
 }
 
 impl Region {
@@ -38,7 +45,23 @@ impl Region {
     fn at(first: u64, sectors: u64) -> Region {
         let signed = Partition { kind: Kind::SIGNED, first, sectors: sectors / SHARE };
         let (first, sectors) = (signed.end(), sectors - signed.sectors);
-        Region { signed, entries: Partition { kind: Kind::ENTRIES, first, sectors } }
+        Region {
+            signed,
+            entries: Partition { kind: Kind::ENTRIES, first, sectors },
+            extensions: Vec::new(),
+        }
+    }
+
+    /// The ledger's partitions among these, if it has any.
+    pub(crate) fn among(partitions: &[Partition]) -> Option<Region> {
+        let of = |kind| partitions.iter().copied().filter(move |it| it.kind == kind);
+        let (signed, mut entries) = (of(Kind::SIGNED).next()?, of(Kind::ENTRIES));
+        let first = entries.next()?;
+        Some(Region {
+            signed,
+            entries: first,
+            extensions: entries.filter(|it| it.first > first.first).collect(),
+        })
     }
 
     /// Number of sectors at the start of a disk that [`Region::find`] needs.
@@ -51,8 +74,20 @@ impl Region {
             return is_wanted.then(|| Region::of(disk_sectors));
         };
         if table.format > 3 {
-            let [signed, entries] = [Kind::SIGNED, Kind::ENTRIES].map(|kind| table.partition(kind));
-            return Some(Region { signed: signed?, entries: entries? });
+            let mut region = Region::among(&table.partitions)?;
+            if table.can_grow_to(disk_sectors) && region.extensions.len() < EXTENSIONS_MAX {
+                // It is used before the table lists it, so its start must not depend on the new size.
+                let sectors = Region::of(disk_sectors - table.disk_sectors)
+                    .entries
+                    .sectors
+                    .next_multiple_of(8);
+                region.extensions.push(Partition {
+                    kind: Kind::ENTRIES,
+                    first: table.end(),
+                    sectors,
+                });
+            }
+            return Some(region);
         }
         let log = table.partition(Kind::LOG)?;
         let usual = Region::of(disk_sectors);
@@ -64,31 +99,45 @@ impl Region {
         (grown.entries.end() <= disk_sectors).then_some(grown)
     }
 
-    /// Both partitions, for the partition table.
-    pub fn partitions(self) -> [Partition; 2] {
-        [self.signed, self.entries]
+    /// All partitions, for the partition table.
+    pub fn partitions(self) -> Vec<Partition> {
+        [&[self.signed, self.entries], &self.extensions[..]].concat()
     }
 
     /// The partitions of the signature log and the entry log.
     pub fn parts(self) -> [Part; 2] {
-        let part = |of: Partition, mark| Part { first: of.first, sectors: of.sectors, mark };
-        [part(self.signed, 0), part(self.entries, ENTRIES_MARK)]
+        let part = |of: Partition, mark, extensions| Part {
+            first: of.first,
+            sectors: of.sectors,
+            mark,
+            extensions,
+        };
+        let extensions = self
+            .extensions
+            .iter()
+            .map(|it| Partition { first: it.first - self.entries.first, ..*it });
+        [part(self.signed, 0, Vec::new()), part(self.entries, ENTRIES_MARK, extensions.collect())]
     }
 }
 
 impl Part {
+    /// The partitions that extend it, counted from its first sector.
+    pub fn extensions(&self) -> &[Partition] {
+        &self.extensions
+    }
+
     /// Its first sector on the disk.
-    pub fn first(self) -> u64 {
+    pub fn first(&self) -> u64 {
         self.first
     }
 
     /// Its size in sectors.
-    pub fn sectors(self) -> u64 {
+    pub fn sectors(&self) -> u64 {
         self.sectors
     }
 
     /// Translates a request of the store into a request to the disk.
-    pub(super) fn outward(self, mut request: BlockRequest) -> BlockRequest {
+    pub(super) fn outward(&self, mut request: BlockRequest) -> BlockRequest {
         request.tag |= self.mark;
         request.operation = moved(request.operation, |sector| sector + self.first);
         request
@@ -96,7 +145,7 @@ impl Part {
 
     /// Translates a completion back for the store; returns it unchanged if it belongs to another partition.
     pub(super) fn inward(
-        self,
+        &self,
         mut ended: BlockCompletion,
     ) -> Result<BlockCompletion, BlockCompletion> {
         if ended.tag & ENTRIES_MARK != self.mark {
@@ -156,10 +205,12 @@ mod tests {
     #[test]
     fn a_disk_tells_where_the_part_is_also_when_it_has_grown() {
         let region = Region::of(8192);
-        let with = front(8192, region.partitions().to_vec());
+        let with = front(8192, region.clone().partitions());
         let without = front(8192, Vec::new());
         for sectors in [8192, 10_000, 100_000] {
-            assert_eq!(Region::find(&with, sectors, true), Some(region));
+            let more = Partition { kind: Kind::ENTRIES, first: 8192, sectors: 17_216 };
+            let extensions = Vec::from_iter((sectors == 100_000).then_some(more));
+            assert_eq!(Region::find(&with, sectors, true), Some(Region { extensions, ..region }));
             assert_eq!(Region::find(&without, sectors, true), None);
         }
         let empty = vec![0; with.len()];
@@ -197,7 +248,7 @@ mod tests {
             Operation::Flush,
         ] {
             for (part, other, range) in
-                [(signed, entries, 3075..3331), (entries, signed, 3331..4099)]
+                [(&signed, &entries, 3075..3331), (&entries, &signed, 3331..4099)]
             {
                 let out = part.outward(BlockRequest { tag: 5, operation, buffer: None });
                 if let Operation::Read { sector, .. } | Operation::Write { sector, .. } =

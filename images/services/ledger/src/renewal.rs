@@ -36,7 +36,7 @@ impl LedgerService {
         self.finish_renewal();
         self.begin_renewal();
         let room = self.room_with(self.signed.room());
-        self.replica.iter_mut().for_each(|replica| replica.bft.set_room(room as usize));
+        self.active().into_iter().for_each(|bft| bft.set_room(room as usize));
         true
     }
 

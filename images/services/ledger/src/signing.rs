@@ -37,6 +37,7 @@ struct Live {
 /// The live records.
 #[derive(Debug, Default)]
 pub(super) struct Signing {
+    pub(super) epoch: u64,
     /// In log order.
     records: VecDeque<Live>,
     /// The sums of all.
@@ -48,6 +49,10 @@ pub(super) struct Signing {
 }
 
 impl Signing {
+    pub(super) fn of_epoch(epoch: u64) -> Signing {
+        Signing { epoch, ..Signing::default() }
+    }
+
     /// Adds a record of this size, and removes those that it makes obsolete.
     pub(super) fn log(&mut self, record: Record, length: usize) {
         match &record {
@@ -121,7 +126,8 @@ impl Signing {
             }
             _ => encode(&live.record),
         });
-        core::iter::once((kind::AGAIN, Bytes::new())).chain(records).collect()
+        let epoch = if self.epoch == 0 { &[][..] } else { &self.epoch.to_le_bytes() };
+        core::iter::once((kind::AGAIN, Bytes::copy_from_slice(epoch))).chain(records).collect()
     }
 
     /// All records in log order.
@@ -135,6 +141,12 @@ pub fn encode(record: &Record) -> (u8, Bytes) {
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
     (kind::SIGNED, bytes.into())
+}
+
+/// If a record of the signature log makes all earlier ones obsolete, the epoch of those that follow.
+pub fn marked_epoch(record: &store::Record) -> Option<u64> {
+    (record.kind == kind::AGAIN)
+        .then(|| record.payload.first_chunk().map_or(0, |it| u64::from_le_bytes(*it)))
 }
 
 fn is_view(record: &Record) -> bool {

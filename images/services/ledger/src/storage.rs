@@ -10,17 +10,18 @@ use log::Level;
 use service::Effect;
 use store::Record;
 
-use crate::history::Run;
 use crate::reading::Read;
 use crate::{Damage, LedgerService};
 
 /// Why records of the entry log are read.
 #[derive(Debug)]
 pub(crate) enum Purpose {
-    Entry(Read, Run),
+    /// For the entry at this position.
+    Entry(Read, u64),
     /// For a peer, from this block on.
     Blocks(NodeId, u64),
     Replay,
+    Proof,
     Verification,
 }
 
@@ -41,7 +42,7 @@ impl LedgerService {
             store::Output::Damaged(damage) => {
                 // A running replica has all live records in its memory.
                 match self.replica.as_mut().map(|replica| &mut replica.damage) {
-                    Some(Damage::Abstaining) => return,
+                    Some(Damage::Abstaining { .. }) => return,
                     Some(state) => (*state, self.have_logs_changed) = (Damage::Settled, true),
                     None => {}
                 }
@@ -95,13 +96,13 @@ impl LedgerService {
         let Some((purpose, replica)) = self.purposes.remove(&id).zip(self.replica.as_mut()) else {
             return;
         };
+        let blocks =
+            || Vec::from_iter(records.iter().filter_map(|it| Decision::decode(&it.payload).ok()));
         match purpose {
-            Purpose::Entry(read, run) => match records.first() {
-                Some(record) => self.answer(&read, run, Decision::decode(&record.payload).ok()),
-                None => self.attempt(read, now),
-            },
+            Purpose::Entry(read, position) => self.continue_read(read, position, &blocks(), now),
             Purpose::Blocks(peer, first) => self.send_blocks(peer, first, records),
             Purpose::Replay => replica.repair.take_records(records, now),
+            Purpose::Proof => replica.prover.take_blocks(blocks()),
             Purpose::Verification => self.take_verified(records, now),
         }
     }
@@ -131,7 +132,7 @@ impl LedgerService {
         self.outputs.push_back(Effect::Signed(Some(self.signed.store.status().durable_last.0)));
         let Some(replica) = &mut self.replica else { return };
         while let Some((_, ticket)) = replica.tickets.pop_front_if(|(at, _)| *at <= ticket) {
-            replica.bft.handle_persisted(ticket, now);
+            replica.bft.iter_mut().for_each(|bft| bft.handle_persisted(ticket, now));
         }
     }
 
@@ -148,7 +149,8 @@ impl LedgerService {
         while let Some((_, sequence, digest)) =
             replica.checkpoints.pop_front_if(|(at, ..)| *at <= ticket)
         {
-            replica.bft.handle_checkpoint(sequence, digest);
+            replica.bft.iter_mut().for_each(|bft| bft.handle_checkpoint(sequence, digest));
         }
+        self.finish_handover(now);
     }
 }

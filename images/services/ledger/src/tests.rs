@@ -1,7 +1,10 @@
 //! Simulates a group of replicas with their disks, which lose unflushed writes in a crash, and the network.
 
+mod clients;
 #[cfg(feature = "adversary")]
 mod flood;
+mod members;
+mod proofs;
 mod reads;
 mod repair;
 mod room;
@@ -10,7 +13,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use base::{ClusterId, Duration, LogIndex, Prng};
 use kv::Reply;
-use ledger::SignedEntry;
+use ledger::{Author, Exchange, SignedEntry};
 use pool::PAGE_BYTES;
 use serde_json::Value;
 use service::Delivery;
@@ -20,11 +23,15 @@ use super::*;
 
 /// 64 MiB.
 const SECTORS: u64 = 128 * 1024;
+const DATE_MS: u64 = 1_800_000_000_000;
 
 struct World {
     nodes: Vec<Option<LedgerService>>,
     disks: Vec<Disk>,
-    sectors: u64,
+    partitions: Vec<store::Partition>,
+    roster: service::Roster,
+    /// One message in so many is lost.
+    loss: Option<u64>,
     wires: VecDeque<(u16, u16, Bytes)>,
     /// Number of messages by sender and receiver.
     sent: BTreeMap<(u16, u16), u64>,
@@ -43,7 +50,13 @@ impl World {
 
     fn with_disks(seed: u64, sectors: u64) -> World {
         let mut world = World {
-            sectors,
+            partitions: Region::of(sectors).partitions(),
+            roster: service::Roster {
+                voters: (1..=4).map(id).collect(),
+                retired: vec![],
+                version: VERSION,
+            },
+            loss: None,
             nodes: (0..4).map(|_| None).collect(),
             disks: (0..4).map(|_| Disk::default()).collect(),
             wires: VecDeque::new(),
@@ -61,12 +74,16 @@ impl World {
 
     fn start(&mut self, node: u16, may_format: bool) {
         let mut file = file(node as u8, 4);
-        let identity = Identity::take(id(node), ClusterId(1), &mut file).unwrap();
+        file.extend(members::invitation(node, &[1, 2, 3]));
+        let mut identity = Identity::take(id(node), ClusterId(1), &mut file).unwrap();
+        identity.keyring = identity.keyring.with_tables_up_to(200 * 1024);
         let blocks = [4, 4].map(|count| Pool::on_heap(count, 4 * PAGE_BYTES));
-        let disk = (Region::of(self.sectors), blocks, may_format);
+        let disk = (Region::among(&self.partitions).unwrap(), blocks, may_format);
         let seed = self.prng.next_u64();
         let service = LedgerService::new((id(node), ClusterId(1)), identity, disk, seed);
-        self.nodes[usize::from(node) - 1] = Some(service.unwrap());
+        let service = self.nodes[usize::from(node) - 1].insert(service.unwrap());
+        service.set_dates(Dates { own_ms: DATE_MS, common_ms: DATE_MS });
+        service.handle_roster(&self.roster, self.now);
     }
 
     fn crash(&mut self, node: u16) {
@@ -75,8 +92,18 @@ impl World {
     }
 
     fn restart_all(&mut self) {
-        (1..=4).for_each(|node| self.crash(node));
-        (1..=4).for_each(|node| self.start(node, false));
+        for node in self.voters() {
+            self.crash(node);
+            self.start(node, false);
+        }
+    }
+
+    fn voters(&self) -> Vec<u16> {
+        self.roster.voters.iter().map(|it| it.get()).collect()
+    }
+
+    fn service(&mut self, node: u16) -> &mut LedgerService {
+        self.nodes[usize::from(node) - 1].as_mut().expect("it runs")
     }
 
     fn replica(&self, node: u16) -> &Participant {
@@ -118,13 +145,15 @@ impl World {
     /// Runs for this many milliseconds.
     fn run(&mut self, millis: u64) {
         for _ in 0..millis {
-            for index in 0..4 {
+            for index in 0..self.nodes.len() {
                 self.step(index);
             }
             let due: Vec<_> = self.wires.drain(..).collect();
             for (from, to, content) in due {
                 let to = usize::from(to) - 1;
-                if let Some(service) = &mut self.nodes[to] {
+                if let Some(service) = &mut self.nodes[to]
+                    && !self.loss.is_some_and(|it| self.prng.chance(1, it))
+                {
                     service.handle_message(id(from), content);
                 }
                 self.step(to);
@@ -167,7 +196,10 @@ impl World {
                         let before = self.replies.insert(id, response.into_redis());
                         assert!(before.is_none(), "one answer");
                     }
-                    Effect::Signed(_) => {}
+                    Effect::Signed(_)
+                    | Effect::Signers(_)
+                    | Effect::Defer(_)
+                    | Effect::Exhausted(..) => {}
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                     other => panic!("it uses no other log, service or connection: {other:?}"),
                 }
@@ -182,11 +214,22 @@ impl World {
     }
 
     fn proof(&mut self, node: u16, position: u64) -> Value {
-        match self.answer(node, Command::Proof(position)) {
+        self.json(node, Command::Proof(position))
+    }
+
+    fn json(&mut self, node: u16, command: Command) -> Value {
+        match self.answer(node, command) {
             Reply::Bulk(text) => serde_json::from_slice(&text).unwrap(),
             other => panic!("{other:?}"),
         }
     }
+}
+
+/// The seeds that `SEEDS=FROM..TO` names, or else so many.
+fn seeds(usual: u64) -> impl Iterator<Item = u64> {
+    let range = std::env::var("SEEDS").unwrap_or(format!("0..{usual}"));
+    let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
+    (from.parse().unwrap()..to.parse().unwrap()).inspect(|seed| println!("seed {seed}"))
 }
 
 fn position(reply: &Reply) -> i64 {
@@ -246,7 +289,7 @@ fn a_node_with_a_damaged_record_abstains() {
         world.answer(1, Command::Append(Bytes::from(format!("an entry, number {at}"))));
     }
     world.run(100);
-    let [signed, _] = Region::of(SECTORS).partitions();
+    let signed = Region::of(SECTORS).signed;
     let corrupt = |disk: &mut Disk| disk.corrupt(signed, b"an entry, number 2") > 0;
     let node = (2..=4).find(|node| corrupt(&mut world.disks[usize::from(*node) - 1])).unwrap();
     world.crash(node);
@@ -295,7 +338,7 @@ fn a_node_with_a_damaged_entry_has_it_from_the_others() {
         world.answer(1, Command::Append(Bytes::from(format!("an entry, number {at}"))));
     }
     world.run(100);
-    let [_, entries] = Region::of(SECTORS).partitions();
+    let entries = Region::of(SECTORS).entries;
     world.crash(2);
     assert!(world.disks[1].corrupt(entries, b"an entry, number 2") > 0);
     for _ in 0..2 {
@@ -323,67 +366,6 @@ fn a_disk_that_is_lost_ends_the_ledger_there() {
     let Reply::Error(text) = world.answer(2, Command::Get(1)) else { panic!("it has none") };
     assert!(String::from_utf8_lossy(&text).contains("takes no part in the ledger"));
     assert_eq!(position(&world.answer(3, Command::Append(Bytes::from_static(b"x")))), 1);
-}
-
-/// An entry signed by its client is appended once, no matter how many nodes receive it.
-#[test]
-fn a_client_signs_for_itself() {
-    let mut world = World::new(9);
-    let keyring = world.of(1).keyring.clone();
-    let key = SigningKey::take(&mut [70; 32]);
-    let client = key.verifying_key().to_bytes();
-    let signed = |sequence: u64, entry: &'static str| {
-        let entry = Bytes::from_static(entry.as_bytes());
-        let author = ledger::Author::Client(client);
-        let entries = alloc::vec![entry.clone()];
-        let sealed = ledger::Request { author, serial: sequence, entries }.seal(&key, &keyring);
-        let signature = crypto::Signature(sealed[sealed.len() - 64..].try_into().unwrap());
-        SignedEntry { entry, client, sequence, signature }
-    };
-    let command = |signed| Command::AppendSigned(alloc::boxed::Box::new(signed));
-    // Sent to all nodes at once, every request is answered with the position.
-    let questions: Vec<_> =
-        (1..=4).map(|node| world.ask(node, command(signed(1, "at all of them")))).collect();
-    world.run(2_000);
-    for question in questions {
-        let reply = world.replies.remove(&question).expect("everybody is answered");
-        assert_eq!(position(&reply), 1);
-    }
-    let reply = world.answer(3, command(signed(9, "later")));
-    assert_eq!((position(&reply), world.length(1)), (2, 2));
-    // Of two entries with one sequence, only one is acknowledged.
-    let rivals =
-        [(2, "a"), (4, "b")].map(|(node, entry)| world.ask(node, command(signed(200, entry))));
-    world.run(500);
-    let is_refused = rivals.map(|it| format!("{:?}", world.replies[&it]).contains("at position 3"));
-    let winner = world.answer(1, Command::Get(3));
-    assert_eq!(is_refused, ["a", "b"].map(|it| winner != Reply::Bulk(it.into())));
-    let refusals = [
-        (
-            signed(9, "other"),
-            "REPEATED another entry of this client with this sequence is at position 2",
-        ),
-        (signed(5, "too late"), "REPEATED the sequence is 0, or 64 or more below"),
-        (SignedEntry { sequence: 10, ..signed(11, "x") }, "ERR the signature"),
-        (SignedEntry { client: [0; 32], ..signed(11, "x") }, "ERR the client's key"),
-    ];
-    world.restart_all();
-    world.run(1_000);
-    assert_eq!(
-        world.answer(2, command(signed(9, "later"))),
-        reply,
-        "a retry gets the same receipt"
-    );
-    for (signed, refusal) in refusals {
-        let Reply::Error(text) = world.answer(2, command(signed)) else { panic!("{refusal}") };
-        assert!(String::from_utf8_lossy(&text).starts_with(refusal), "{text:?}");
-    }
-    let proof = world.proof(4, 2);
-    assert_eq!((&proof["entry"], &proof["serial"]), (&"later".into(), &9.into()));
-    assert_eq!(
-        (&proof["gateway"], proof["client"].as_str().map(str::len)),
-        (&Value::Null, Some(64))
-    );
 }
 
 /// A malicious node is outvoted, as primary and as backup. If its own signatures prove the misbehaviour, the
@@ -454,7 +436,7 @@ fn the_chain_is_proven_in_passing() {
         shown.contains("verified") && shown.contains(&format!("{}", world.length(3))),
         "{shown}"
     );
-    let [_, entries] = Region::of(SECTORS).partitions();
+    let entries = Region::of(SECTORS).entries;
     assert!(world.disks[2].corrupt(entries, b"an entry, number 25") > 0);
     let shown = verify(&mut world, 3, true);
     assert!(shown.contains("failed") && shown.contains("block 26 does not verify"), "{shown}");

@@ -52,7 +52,7 @@ impl LedgerService {
         }
         let order = replica.history.catalog.order();
         replica.verification = Some(Verification {
-            verifier: Verifier::new(self.keyring.clone(), self.quorums),
+            verifier: Verifier::new(self.membership.founders.clone()),
             done: 0,
             total: order.iter().map(|it| it.end - it.start).sum(),
             order: order.into(),

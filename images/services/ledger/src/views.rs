@@ -1,14 +1,12 @@
 //! Reports about the ledger, for the shell, HTTP and Redis.
 
-use alloc::string::String;
-use core::fmt::Write;
-
 use base::NodeId;
 use bft::{Sequence, VoterSet};
 use service::{ErrorCode, Response};
 use shell::{Listing, Record, Report, Value};
 
 use super::LedgerService;
+use super::epochs::names;
 
 /// The available reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +49,7 @@ impl LedgerService {
 
     /// `bft status`, and `/v1/ledger`.
     pub(super) fn show_status(&self) -> Record {
-        let (quorums, signed) = (self.quorums, self.signed.store.status());
+        let (quorums, signed) = (self.quorums(), self.signed.store.status());
         let entries = self.entries.store.status();
         let (waiting, under_way) = self.depth();
         let bft = self.bft().map(bft::BftNode::status);
@@ -63,12 +61,14 @@ impl LedgerService {
             .with("state", self.state())
             .with("reason", self.reason.as_deref().or(full).map(Value::text))
             .with("replicas", quorums.replicas() as u64)
+            .with("epoch", self.keyring.epoch())
+            .with("members", Value::text(names(self.keyring.nodes())))
             .with("liars", quorums.faulty() as u64)
             .with("quorum", quorums.quorum() as u64)
             .with("fast_quorum", quorums.fast_quorum() as u64)
             .with("view", number(|status| status.view.0))
             .with("primary", bft.as_ref().map(|status| status.primary.get()))
-            .with("number", number(|status| status.executed.0))
+            .with("number", ledger.map(|ledger| ledger.applied().0))
             .with("decided_fast", number(|status| status.counters.decided_fast))
             .with("low_watermark", number(|status| status.low.0))
             .with("high_watermark", number(|status| status.high.0))
@@ -77,7 +77,7 @@ impl LedgerService {
             .with("missing_blocks", replica.map(super::Participant::missing_blocks))
             .with("damaged_records", replica.map(|it| it.history.catalog.damaged().len() as u64))
             .with("fetched_blocks", replica.map(|it| it.repair.fetched))
-            .with("group", Value::text(self.keyring.group()))
+            .with("group", Value::text(self.keyring.founding_group()))
             .with("head", ledger.map(|ledger| Value::text(ledger.head())))
             .with("waiting", (waiting + under_way) as u64)
             .with("signed", number(|status| status.counters.signed))
@@ -97,23 +97,24 @@ impl LedgerService {
 
     /// The IDs of these replicas, or null if there are none.
     fn names(&self, replicas: VoterSet) -> Value {
-        let mut text = String::new();
-        for id in replicas.iter().filter_map(|slot| self.keyring.member(slot)) {
-            let separator = if text.is_empty() { "" } else { " " };
-            // Writing to a string does not fail.
-            let _ = write!(text, "{separator}{id}");
-        }
+        let text = names(replicas.iter().filter_map(|slot| self.keyring.member(slot)));
         if text.is_empty() { Value::Null } else { Value::text(text) }
     }
 
     /// The state of this replica in a few words.
     fn state(&self) -> &'static str {
-        let Some(status) = self.bft().map(bft::BftNode::status) else {
-            return if self.reason.is_some() { "off" } else { "reading its disk" };
-        };
         if self.replica.as_ref().is_some_and(|replica| replica.full.is_some()) {
             return "full: it only serves what it has";
         }
+        let Some(status) = self.bft().map(bft::BftNode::status) else {
+            return match &self.replica {
+                None if self.reason.is_some() => "off",
+                None => "reading its disk",
+                Some(_) if self.is_member() => "catching up",
+                Some(_) if self.is_standby() => "standby",
+                Some(_) => "following",
+            };
+        };
         match (status.is_abstaining, status.is_behind, status.is_active) {
             (true, _, _) => "abstaining: its signature log is damaged",
             (false, true, _) => "catching up",
@@ -160,7 +161,7 @@ impl LedgerService {
     /// `bft checkpoints`: the checkpoints kept for state transfer.
     fn show_checkpoints(&self) -> Option<Listing> {
         let replica = self.replica.as_ref()?;
-        let low = replica.bft.status().low;
+        let low = self.bft()?.status().low;
         let listing = Listing::of(&replica.copies)
             .column("number", |(number, _)| number.0)
             .column("stable", |(number, _)| **number <= low)

@@ -28,6 +28,11 @@ pub fn to_text(audit: &Audit) -> String {
     if chain.records > 0 {
         line(format!("head {}", chain.head));
     }
+    for epoch in &audit.epochs {
+        let nodes =
+            Vec::from_iter(epoch.change.members.keys.iter().map(|(node, _)| node.to_string()));
+        line(format!("after entry {} the replicas are {}", epoch.entries, nodes.join(", ")));
+    }
     if chain.absent > 0 {
         line(format!("{} replaced by a verified state", blocks(chain.absent)));
     }
@@ -52,6 +57,7 @@ pub fn to_text(audit: &Audit) -> String {
 /// The result as JSON. Unknown values are null.
 pub fn to_json(audit: &Audit) -> Value {
     let (chain, flaw) = (&audit.chain, audit.flaw.as_ref());
+    let members: Value = ledger_service::changes_proof(&audit.epochs).parse().expect("it is JSON");
     json!({
         "proven": flaw.is_none(),
         "node": audit.owner.map(|(node, _)| node.get()),
@@ -60,6 +66,7 @@ pub fn to_json(audit: &Audit) -> Value {
         "blocks": chain.blocks,
         "entries": chain.entries,
         "checkpoints": chain.checkpoints,
+        "changes": members["changes"],
         "absent": chain.absent,
         "head": chain.head.to_string(),
         "headers_from_copies": audit.remarks.headers_from_copies,

@@ -139,7 +139,7 @@ impl Image {
 }
 
 fn entries() -> Part {
-    Region::of(DISK_SECTORS).parts()[1]
+    Region::of(DISK_SECTORS).parts()[1].clone()
 }
 
 /// Nothing is proven, for this reason.
@@ -193,7 +193,7 @@ fn a_flipped_bit_is_found_wherever_it_matters() {
     assert_eq!(audit.remarks.headers_from_copies, 1);
     image.flip(copy, 4);
     let flaw = image.audit().flaw.expect("neither can be read");
-    assert_eq!((flaw.block, flaw.record), (None, Some(LogIndex(6))));
+    assert_eq!((flaw.block, flaw.record), (Some(Sequence(6)), Some(LogIndex(6))));
     image.flip(slot, 4);
     assert_eq!(image.audit().chain, whole);
 }
@@ -355,7 +355,7 @@ fn other_keys_prove_nothing() {
     let others = (2..=5).map(|one| (id(u16::from(one)), key(one).verifying_key())).collect();
     let keyring = Keyring::new(CLUSTER, Identity::EPOCH, others).unwrap();
     let audit = image.audit_by(&Keys { cluster: CLUSTER, keyring });
-    is_refused(&audit, "node 1, which has no key");
+    is_refused(&audit, "does not verify");
 }
 
 #[test]

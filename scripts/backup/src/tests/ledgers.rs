@@ -44,7 +44,7 @@ pub(super) fn decisions(count: u64) -> (Vec<Archived>, Option<Archived>, Ledger)
 
 /// Fills the signature log (0) or the entry log (1).
 pub(super) fn fill(disk: &mut Sparse, node: u16, part: usize, records: &[(u8, bytes::Bytes)]) {
-    let part = shape(1, 64).region().unwrap().parts()[part];
+    let part = shape(1, 64).region().unwrap().parts()[part].clone();
     Log::open(disk, Location::of_part((OLD, id(node)), part)).unwrap().fill(records).unwrap();
 }
 
@@ -59,7 +59,7 @@ fn disks_make_up_for_each_other_and_what_none_has_is_named() {
     let (log, state, whole) = decisions(36);
     let transferred = [&log[..3], &[state.unwrap()], &log[32..]].concat();
     let disks = [disk(1, &transferred), disk(2, &log[..10]), disk(3, &log[..33])];
-    assert!(collect(&disks[..2], keys(OLD, 3)).wants(id(3)));
+    assert!(collect(&disks[..2], keys(OLD, 3)).wants_more());
     let partial = back_up(&disks[..2], keys(OLD, 3)).manifest().clone();
     assert_eq!(partial.missing, ["entries 21 to 64 of the ledger: no disk has them"]);
     let complete = back_up(&disks, keys(OLD, 3)).manifest().clone();
@@ -94,7 +94,7 @@ fn a_vote_without_a_decision_is_awaited() {
     let mut disks = [disk(1, &log[..2]), disk(2, &log[..2]), disk(3, &log)];
     fill(&mut disks[1], 2, 0, &[ledger_service::signed_record(&vote)]);
     let [one, two, three] = [1, 2, 3].map(|count| collect(&disks[..count], keys(OLD, 3)));
-    assert!(one.wants(id(2)) && one.doubts()[0].contains("it takes 2"), "{:?}", one.doubts());
+    assert!(one.wants_more() && one.doubts()[0].contains("it takes 2"), "{:?}", one.doubts());
     assert_eq!(two.awaited_batch(), Some(3));
     assert_eq!(two.doubts(), ["batch 3 of the ledger: proposed, but no disk has the decision"]);
     assert!(three.awaited_batch().is_none() && three.doubts().is_empty());
@@ -105,7 +105,7 @@ fn every_entry_of_an_old_ledger_has_its_proof() {
     let mut file = Vec::new();
     back_up(&[disk(1, &decisions(2).0)], keys(OLD, 3)).copy_ledger(0, &mut file).unwrap();
     for position in 0..=5 {
-        let mut chain = Chain::new(&keys(OLD, 3), Some(position)).unwrap();
+        let mut chain = Chain::new(&keys(OLD, 3), Some(position));
         let mut records = Records::open(&file[..]).unwrap();
         while let Some((kind, payload)) = records.read().unwrap() {
             chain.take(kind, &payload).unwrap();
@@ -125,7 +125,7 @@ fn a_new_ledger_of_any_size_begins_with_a_link_on_every_disk() {
     for nodes in [1, 2, 4, 5, 8, 32] {
         let disks = restore(&mut first, NEW, shape(nodes, 16));
         let last = crate::NodeDisk::open(disks.last().unwrap(), NEW, id(nodes)).unwrap();
-        let mut chain = Chain::new(&keys(NEW, nodes), None).unwrap();
+        let mut chain = Chain::new(&keys(NEW, nodes), None);
         last.visit_entries(|record| Ok(chain.take(record.kind, &record.payload)?)).unwrap();
         let summary = chain.summary();
         assert_eq!(summary.end.entries, 1, "{nodes} nodes");

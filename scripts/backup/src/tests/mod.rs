@@ -155,7 +155,7 @@ fn collect(disks: &[Sparse], keys: Keys) -> Collector<Cursor<Vec<u8>>> {
     let (cluster, name, settings) = (keys.cluster, "old".into(), serde_json::json!({ "a": 1 }));
     let origin = Origin { name, cluster, keys: Some(keys), created: 1_700_000_000, settings };
     let state = replay(&disks[0], cluster, None).unwrap();
-    let mut collector = Collector::new(origin, state, Cursor::default()).unwrap();
+    let mut collector = Collector::new(origin, state, Cursor::default());
     for (disk, node) in disks.iter().zip(1..) {
         collector.add(id(node), &NodeDisk::open(disk, cluster, id(node)).unwrap()).unwrap();
     }

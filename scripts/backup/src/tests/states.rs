@@ -48,7 +48,7 @@ proptest! {
         let origin = crate::Origin {
             name: "old".into(), cluster: OLD, keys: None, created: 0, settings: Default::default(),
         };
-        let file = write(crate::Collector::new(origin, state, Default::default()).unwrap());
+        let file = write(crate::Collector::new(origin, state, Default::default()));
         let disks = restore(&mut open(&file).unwrap(), NEW, shape(nodes, 16));
         for (disk, node) in disks.iter().zip(1..) {
             let state = NodeDisk::open(disk, NEW, id(node)).unwrap().replay(None, 8 << 20).unwrap().state;
@@ -149,7 +149,7 @@ fn images_come_from_any_disk_that_has_them_intact() {
     let mut first = history.disk(1, &images[..2]);
     corrupt(&mut first, b"image \x02");
     let disks = [first, history.disk(2, &images[1..2]), history.disk(3, &images[2..])];
-    assert!(collect(&disks[..2], keys(OLD, 1)).wants(id(3)));
+    assert!(collect(&disks[..2], keys(OLD, 1)).wants_more());
     let missing = back_up(&disks[..1], keys(OLD, 1)).manifest().missing.clone();
     assert!(missing.len() == 2 && missing.iter().all(|it| !it.contains("image0")), "{missing:?}");
     let mut backup = back_up(&disks, keys(OLD, 1));

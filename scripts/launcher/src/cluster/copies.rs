@@ -1,4 +1,4 @@
-//! Which entries of the ledger exist on only one disk. A founder that has caught up by taking over a state
+//! Which entries of the ledger exist on only one disk. A replica that has caught up by taking over a state
 //! lacks the entries before it for a while, so ranges are compared, not lengths.
 
 use std::fs::File;
@@ -13,12 +13,12 @@ use super::launch::Progress;
 use super::state::Description;
 use super::{client, disks, is_running};
 
-/// How long running founders may take to store entries that were decided a moment ago.
+/// How long running replicas may take to store entries that were decided a moment ago.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A message names at most this many ranges.
 const NAMED_MAX: usize = 5;
 
-/// What the other founders lack of a node's entries.
+/// What the other replicas lack of a node's entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Lack {
     /// Nothing.
@@ -32,16 +32,15 @@ pub(super) enum Lack {
     },
 }
 
-/// Compares the ledger of a node with those of the other founders.
+/// Compares the ledger of a node with those of the other replicas.
 pub(super) fn lack(description: &Description, node: u16) -> Lack {
-    let is_founder = |node: &u16| description.has_keys && *node <= description.founders;
-    if !is_founder(&node) {
+    if !description.has_key(node) {
         return Lack::Nothing;
     }
     let mut progress = Progress::new();
     let (mut only, is_complete) = stored(description, node, &mut progress);
     let mut others: Vec<_> =
-        description.node_numbers().filter(|it| is_founder(it) && *it != node).collect();
+        description.node_numbers().filter(|it| description.has_key(*it) && *it != node).collect();
     // Asking is quicker than reading a disk.
     others.sort_by_cached_key(|other| !is_running(*other));
     let (mut elsewhere, mut deadline) = (Vec::new(), None);

@@ -1,6 +1,6 @@
-//! The keys of the ledger's replicas, created with the cluster for its founding nodes. Each node has a
-//! private file with its secret key and all public keys; `images/node` describes the format. The public keys,
-//! which are enough to verify signatures (`scripts/audit`), are also in a file that can be shared:
+//! The keys of the ledger's replicas. Each node has a private file with its secret key, the public keys of
+//! the founders, and an invitation if it has joined later; `images/service` describes the format. The public
+//! keys, which are enough to verify signatures (`scripts/audit`), are also in a file to share:
 //!
 //! ```toml
 //! cluster = "00c0ffee00c0ffee"    # 16 hexadecimal digits
@@ -45,7 +45,7 @@ pub(super) fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<(
     let mut random = File::open("/dev/urandom")?;
     let mut public = nodes.to_le_bytes().to_vec();
     let mut listed = format!(
-        "# The public keys of the ledger's replicas. This file contains no secrets.\n\
+        "# The public keys of the ledger's founders. This file contains no secrets.\n\
          cluster = \"{cluster}\"\n\n[members]\n"
     );
     for node in 1..=nodes {
@@ -70,6 +70,33 @@ pub(super) fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<(
         file.sync_all()?;
     }
     Ok(())
+}
+
+/// Reads the first bytes of a file, which are the secret key in that of a node.
+pub(super) fn read_secret(path: &Path) -> std::io::Result<[u8; KEY_BYTES]> {
+    let mut secret = [0; KEY_BYTES];
+    File::open(path)?.read_exact(&mut secret).map(|()| secret)
+}
+
+/// Creates the keys of a node that joins. The founders sign its invitation, also after they were removed.
+pub(super) fn invite(folder: &Path, node: u16) -> anyhow::Result<()> {
+    let founders = read_public(&public_path(folder))?;
+    let secrets =
+        founders.keyring.members().filter_map(|(it, _)| read_secret(&path(folder, it.get())).ok());
+    let signers = Vec::from_iter(secrets.map(|mut secret| SigningKey::take(&mut secret)));
+    let secret = read_secret("/dev/urandom".as_ref())?;
+    let key = SigningKey::take(&mut secret.clone()).verifying_key();
+    let rest = founders.invite(NodeId::new(node).context("invalid node number")?, key, &signers);
+    let rest =
+        rest.context("the folder 'keys' lacks the secret keys of a quorum of the founders")?;
+    let mut file = File::options()
+        .create(true)
+        .truncate(true)
+        .write(true)
+        .mode(0o600)
+        .open(path(folder, node))?;
+    file.write_all(&[&secret, &rest[..]].concat())?;
+    Ok(file.sync_all()?)
 }
 
 /// The file format.

@@ -166,7 +166,7 @@ pub(super) fn boot(description: &Description, node: u16, settings: &str) -> Vec<
 /// The files that a node gets through fw_cfg: their names there, and their paths in the cluster's folder.
 pub(super) fn secrets(description: &Description, node: u16) -> Vec<(&'static str, PathBuf)> {
     let mut files = Vec::new();
-    if description.has_keys && node <= description.founders {
+    if description.has_key(node) {
         files.push(("opt/coterie/keys", keys::path(Path::new("."), node)));
     }
     files
@@ -197,8 +197,7 @@ pub(super) fn settings(
         Reads::Lease => "coterie.reads=lease ",
     };
     let services = match description.services {
-        // Nodes that join later have no keys.
-        Services::Bft if node <= description.founders => "coterie.services=raft,bft ",
+        Services::Bft if description.has_key(node) => "coterie.services=raft,bft ",
         Services::Raft | Services::Bft | Services::Both => "",
     };
     let ring = match description.ring_size {

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::state::{Description, Folder};
 use super::up::NODES_MAX;
 use super::{
-    append, change, client, disks, is_running, launch, machine, membership, network, paused,
-    removal, status,
+    append, change, client, disks, handover, is_running, launch, machine, membership, network,
+    paused, removal, status,
 };
 use crate::{interrupt, script};
 
@@ -69,6 +69,7 @@ fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)
     // Saved first, so that the number is not reused even if the rest fails.
     description.nodes.insert(node);
     description.next_node += 1;
+    handover::invite(&mut description, node);
     append::extend(&mut description.append, node, settings);
     folder.save(&description)?;
     if let Err(error) = boot(&description, node) {
@@ -76,6 +77,7 @@ fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)
         return Err(error);
     }
     disks::record_formatted(&description)?;
+    handover::await_seat(&description, node);
     Ok((description, node))
 }
 

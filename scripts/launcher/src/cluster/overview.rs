@@ -3,7 +3,7 @@
 use std::io::{Write, stdout};
 
 use super::state::Description;
-use super::{founders, removal, state_dir, status, strays, supervisor, upgrade};
+use super::{removal, replicas, state_dir, status, strays, supervisor, upgrade};
 use crate::script;
 
 /// Prints the status of all nodes.
@@ -12,17 +12,17 @@ use crate::script;
 /// With `is_check`, if the cluster does not serve.
 pub fn show_status(description: &Description, is_json: bool, is_check: bool) -> anyhow::Result<()> {
     let nodes = removal::statuses(description);
-    let founders = founders::Founders::of(description, &nodes);
+    let replicas = replicas::Replicas::of(description, &nodes);
     if is_json {
         let mut report = status::to_json(description, &nodes);
-        report["ledger"] = founders.map(|founders| founders.to_json()).into();
+        report["ledger"] = replicas.map(|replicas| replicas.to_json()).into();
         writeln!(stdout(), "{report}")?;
     } else {
         write!(stdout(), "{}", status::to_table(description, &nodes))?;
         // That a stopped cluster has no quorum is no news.
         let is_on = nodes.iter().any(|status| status.pid.is_some());
         if let Some(problem) =
-            founders.filter(|it| is_on || !it.has_quorum()).and_then(|it| it.problem())
+            replicas.filter(|it| is_on || !it.has_quorum()).and_then(|it| it.problem())
         {
             writeln!(stdout(), "{problem}")?;
         }

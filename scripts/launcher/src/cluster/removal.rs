@@ -13,11 +13,11 @@ use anyhow::Context;
 use super::containers::{DrainPolicy, drain};
 use super::copies::{self, Lack};
 use super::disks::{self, Problem};
-use super::founders::{Founders, Guard};
 use super::membership::{self, Membership};
+use super::replicas::{Guard, Replicas};
 use super::state::{Description, Folder};
 use super::status::{self, Health, NodeStatus};
-use super::{change, console, is_running, launch, machine, network};
+use super::{change, console, handover, is_running, launch, machine, network};
 use crate::{interrupt, script};
 
 /// The options of `remove`.
@@ -52,13 +52,15 @@ pub fn remove(folder: Folder, node: &str, options: Options) -> anyhow::Result<()
     {
         try_to_remove(&description, &nodes, node, options)
             .map_err(|error| explain(node, options, &error))?;
+    } else {
+        handover::free_seat(&description, node)?;
     }
     // The node is no longer a member, so the rest is done even after an interrupt.
     writeln!(stdout(), "{}", finish(&folder, &mut description, node, options.keeps_disk)?)?;
     catch_up(&folder, &mut description)?;
-    let founders = Founders::of(&description, &status::of(&description));
+    let replicas = Replicas::of(&description, &status::of(&description));
     if let Some(warning) =
-        founders.filter(|_| node <= description.founders).and_then(|it| it.warning())
+        replicas.filter(|_| description.has_key(node)).and_then(|it| it.warning())
     {
         eprintln!("warning: {warning}");
     }
@@ -100,12 +102,16 @@ fn try_to_remove(
     membership::check_removal(&voters, nodes, node)?;
     let leaving =
         description.node_numbers().filter(|other| *other != node && mark(*other).exists());
-    let guard = match Founders::of(description, nodes) {
-        Some(founders) => leaving
-            .fold(founders, Founders::without)
-            .check_removal(node, options.abandons_ledger)?,
-        None => Guard::On,
+    let replicas = Replicas::of(description, nodes).map(|it| leaving.fold(it, Replicas::without));
+    let guard = || {
+        replicas
+            .as_ref()
+            .map_or(Ok(Guard::On), |it| it.check_removal(node, options.abandons_ledger))
     };
+    let dismissing = replicas.as_ref().filter(|it| it.can_dismiss(node));
+    if dismissing.is_none() {
+        guard()?;
+    }
     let is_own = !matches!(disks::problem(description, node)?, Some(Problem::Swapped { .. }));
     if !options.keeps_disk
         && is_own
@@ -122,6 +128,10 @@ fn try_to_remove(
     }
     drain::and_then(description, asked, node, options.policy, &|| {
         interrupt::check()?;
+        let guard = match dismissing {
+            Some(replicas) if handover::dismiss(description, replicas, node)? => Guard::Off,
+            _ => guard()?,
+        };
         leave(asked, node, guard, options.keeps_disk)
     })
 }
@@ -221,6 +231,8 @@ pub(super) fn take_back(
     launch::kill_nodes([node].into_iter())?;
     let asked = find_member(&status::of(description), node);
     if asked.and_then(|asked| leave(asked, node, Guard::On, false)).is_ok() {
+        // It may have become a replica at the last moment. The others go on after an interrupt.
+        let _ = handover::free_seat(description, node);
         return forget(folder, description, node, true);
     }
     let remove = script::on_this_cluster(&format!("remove {node}"));
@@ -292,8 +304,8 @@ fn reason_to_keep(description: &Description, node: u16) -> anyhow::Result<Option
     let has_data =
         || fs::metadata(disks::path(description, node)).is_ok_and(|file| file.blocks() > 0);
     let has_quorum = || {
-        let founders = Founders::of(description, &status::of(description));
-        founders.is_none_or(|founders| founders.without(node).has_quorum())
+        let replicas = Replicas::of(description, &status::of(description));
+        replicas.is_none_or(|replicas| replicas.without(node).has_quorum())
     };
     let reason = match disks::problem(description, node)? {
         Some(Problem::Unmounted) => "its volume is not mounted".into(),
@@ -302,7 +314,7 @@ fn reason_to_keep(description: &Description, node: u16) -> anyhow::Result<Option
         _ if !has_data() => return Ok(None),
         _ => match copies::lack(description, node) {
             Lack::Nothing => return Ok(None),
-            // Some founder of every quorum has signed each entry.
+            // Some replica of every quorum has signed each entry.
             Lack::Unknown { are_others_gapless: true } if has_quorum() => return Ok(None),
             Lack::Unknown { .. } => {
                 "it is damaged, and may have the last copy of ledger entries".into()

@@ -94,6 +94,17 @@ pub enum Services {
     Both,
 }
 
+/// Who the replicas of the ledger are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum LedgerMembers {
+    /// The founders, whom verifiers of 0.2.0 and earlier know.
+    #[default]
+    Fixed,
+    /// They change when nodes are added and removed.
+    Dynamic,
+}
+
 /// The TCP service to which a port of the host leads.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Exposure {
@@ -158,6 +169,12 @@ pub struct Description {
     /// partitions on their disks.
     #[serde(default)]
     pub has_keys: bool,
+    /// Whether the replicas of the ledger change.
+    #[serde(default)]
+    pub ledger_members: LedgerMembers,
+    /// The later nodes that were given keys.
+    #[serde(default)]
+    pub invited: BTreeSet<u16>,
     /// Whether their clocks count instructions, one nanosecond each, for benchmarks.
     #[serde(default)]
     pub counts_instructions: bool,
@@ -195,6 +212,24 @@ pub(super) fn required_forwards(base: u16, node: u16) -> impl Iterator<Item = Fo
 }
 
 impl Description {
+    /// Whether a node has keys for the ledger.
+    pub fn has_key(&self, node: u16) -> bool {
+        self.has_keys && node <= self.founders || self.invited.contains(&node)
+    }
+
+    pub(super) fn has_dynamic_ledger(&self) -> bool {
+        self.has_keys && self.ledger_members == LedgerMembers::Dynamic
+    }
+
+    /// The replicas of the ledger, if all changes have taken effect.
+    pub(super) fn replicas(&self) -> BTreeSet<u16> {
+        let with_keys = self.node_numbers().filter(|node| self.has_key(*node));
+        match self.ledger_members {
+            LedgerMembers::Fixed => (1..=self.founders).collect(),
+            LedgerMembers::Dynamic => with_keys.take(base::limits::BFT_REPLICAS_MAX).collect(),
+        }
+    }
+
     /// The ports of the host that lead to a node. The cluster's folder must be the working directory.
     pub fn forwards(&self, node: u16) -> impl Iterator<Item = Forward> + use<> {
         let optional = mesh::port::ALL.map(|kind| kind.forward(self, node));
@@ -410,6 +445,8 @@ impl Description {
             is_packed: false,
             services: Services::Both,
             has_keys: false,
+            ledger_members: LedgerMembers::Fixed,
+            invited: BTreeSet::new(),
             counts_instructions: false,
             trace: None,
             otlp: None,

@@ -10,7 +10,7 @@ use anyhow::Context;
 use base::limits;
 
 use super::process::{self, Role};
-use super::state::{Accel, Description, Folder, Machine, Net, Services};
+use super::state::{Accel, Description, Folder, LedgerMembers, Machine, Net, Services};
 use super::{
     accel, boot, disks, keys, mesh, moved, paused, ports, removal, state_dir, status, supervisor,
     token, tracing, upgrade,
@@ -112,6 +112,9 @@ fn change_stopped(
     is_stopped: bool,
 ) -> anyhow::Result<()> {
     let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
+    if known.ledger_members != new.ledger_members {
+        upgrade::check_finished("let the ledger's replicas change")?;
+    }
     if grows {
         check_growth(&new.image)?;
     }
@@ -233,6 +236,7 @@ pub(super) fn reconfigure(
     let is_packed = check_packed(is_packed, known.net).map_err(anyhow::Error::msg)?;
     let append = options.append.clone().unwrap_or_else(|| known.append.clone());
     Ok(Description {
+        ledger_members: ledger_members(options, Some(known.ledger_members), &image)?,
         http: options.http.unwrap_or(known.http).check(&image)?,
         clients: options.clients.unwrap_or(known.clients),
         dns: options.dns.map_or(known.dns, |server| server.0),
@@ -288,6 +292,8 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     };
     let name = folder.name().to_owned();
     let description = Description {
+        ledger_members: ledger_members(options, None, &image)?,
+        invited: BTreeSet::new(),
         http: options.http.unwrap_or_default().check(&image)?,
         name,
         id: random_id()?,
@@ -324,6 +330,28 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     token::ensure(folder.path())?;
     folder.save(&description)?;
     Ok(description)
+}
+
+fn ledger_members(
+    options: &Options,
+    known: Option<LedgerMembers>,
+    image: &Path,
+) -> anyhow::Result<LedgerMembers> {
+    let can_change = || {
+        image::read(image)
+            .is_ok_and(|it| memchr::memmem::find(&it.content, b"ledger dismiss").is_some())
+    };
+    match (options.ledger_members, known) {
+        (Some(LedgerMembers::Fixed), Some(LedgerMembers::Dynamic)) => {
+            anyhow::bail!("--ledger-members cannot change back to fixed")
+        }
+        (Some(LedgerMembers::Dynamic), _) if !can_change() => anyhow::bail!(
+            "the image is too old for --ledger-members dynamic; run '{}' first",
+            script::on_this_cluster("upgrade")
+        ),
+        (None, None) if can_change() => Ok(LedgerMembers::Dynamic),
+        (wanted, known) => Ok(wanted.or(known).unwrap_or_default()),
+    }
 }
 
 /// Whether the nodes that found the cluster have a ledger.

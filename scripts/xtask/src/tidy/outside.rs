@@ -7,7 +7,7 @@ use super::manifest::{Dependency, Manifests, Package};
 /// and to the workspace's manifest the reason.
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
-    ("base64ct", "trace launcher oci"),
+    ("base64ct", "trace ledger-service launcher oci"),
     ("crc", "base"),
     ("curve25519-dalek", "crypto"),
     ("ed25519-dalek", "crypto native"),

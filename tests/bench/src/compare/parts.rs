@@ -42,7 +42,12 @@ pub const PARTS: [Part; 8] = [
         "3 nodes; idle for 5 s; 16 bytes, 64 or 1 connections; 5 leaders killed",
     ),
     part("pipeline", 3, pipeline, "3 nodes; 2,000 pairs of SET and GET of 5 KB, sent at once"),
-    part("ledger", 5, ledger, "4 nodes; 60 single entries without pauses; 20 batches of 100"),
+    part(
+        "ledger",
+        5,
+        ledger,
+        "4 nodes; 60 single entries without pauses; 20 batches of 100; 32 writers",
+    ),
     part("mesh", 5, mesh, "3 nodes; 64 connections to one, GET, 1 KiB from the host"),
     part("tracing", 5, tracing, "3 nodes that sample every request; 64 connections"),
     part("containers", 3, containers, "1 node of 256 MiB; one run of each program"),
@@ -111,6 +116,7 @@ fn ledger(image: &Path) -> Result<Vec<Sample>> {
     Ok(vec![
         ("ledger_p50_ms", "ms", median(&spans)),
         ("ledger_entries_per_second", "1/s", bft::rate(&cluster, 20)?),
+        ("ledger_32_writers_per_second", "1/s", bft::rate_of_writers(&cluster, 60)?),
     ])
 }
 

@@ -14,6 +14,9 @@ pub(super) fn run(bytes: &[u8]) {
     if let Ok(message) = ledger::Exchange::decode(&bytes) {
         assert_eq!(message.encode(), bytes, "{message:?}");
     }
+    if let Some(change) = ledger::Change::read(&[b"cot-next", &bytes[..]].concat()) {
+        assert_eq!(change.seal()[8..], bytes, "{change:?}");
+    }
     if let Some(Ok(archived)) =
         bytes.first().map(|kind| ledger::Archived::decode(*kind, &bytes.slice(1..)))
     {

@@ -18,7 +18,7 @@ pub(super) fn is_drawn(seed: u64) -> bool {
 /// Adapts a moderate plan.
 pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.has_ledger = prng.chance(1, LEDGER_EVERY);
-    // A ledger of four survives the loss of a founder.
+    // A ledger of four survives the loss of a replica.
     plan.nodes = if plan.has_ledger { 4 } else { [3, 3, 3, 4, 5][prng.below(5) as usize] };
     plan.fault_phase = Duration::from_millis(prng.between(4_000, 8_000));
     plan.fault_interval = Duration::from_millis(prng.between(60, 200));

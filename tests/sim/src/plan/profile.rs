@@ -69,8 +69,7 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// Whether the nodes may run the ledger. Its membership is fixed, and damage to its part of the disk is
-    /// not simulated.
+    /// Whether the nodes may run the ledger. Operators and backups decide that themselves.
     pub fn allows_ledger(self) -> bool {
         use Profile::*;
         matches!(

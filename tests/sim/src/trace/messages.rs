@@ -111,7 +111,10 @@ fn of_message(service: ServiceId, content: &[u8]) -> Label {
             Some(routine("link: the frame of a dropped message".into()))
         }
         ServiceId::RAFT => raft::Message::decode(&content).ok().map(of_raft),
-        ServiceId::BFT => Some(Label::of_bft(&content)),
+        ServiceId::BFT => match ledger::Exchange::decode(&content) {
+            Ok(ledger::Exchange::Consensus { message, .. }) => Some(Label::of_bft(&message)),
+            _ => None,
+        },
         ServiceId::MEMBERS => node::members::Message::decode(&content)
             .ok()
             .map(|it| routine(format!("members: {it:?}"))),

@@ -141,8 +141,7 @@ impl World {
         let keys = self.machines[0].ledger.map(|members| ledger::keys(cluster, members));
         let origin =
             Origin { name: "sim".into(), cluster, keys, created: 0, settings: Default::default() };
-        let mut collector =
-            Collector::new(origin, replayed, Cursor::default()).expect("the keys are good");
+        let mut collector = Collector::new(origin, replayed, Cursor::default());
         for (keys, file) in &self.earlier_ledgers {
             collector.add_earlier(keys, Cursor::new(file.clone())).expect("it is in memory");
         }
@@ -152,7 +151,7 @@ impl World {
     /// Reads the disks that are needed. One that cannot be read leaves doubts, or something missing.
     fn read_disks(&self, collector: &mut Collector<Cursor<Vec<u8>>>) {
         for machine in self.present() {
-            if collector.wants(machine.id) || collector.awaited_batch().is_some() {
+            if collector.wants_more() || collector.awaited_batch().is_some() {
                 let disk = NodeDisk::open(&machine.disk, self.plan.cluster, machine.id);
                 let _ = disk.and_then(|disk| collector.add(machine.id, &disk));
             }

@@ -151,6 +151,7 @@ impl World {
         let (id, seed) = (node(self.plan.nodes), self.prng.next_u64());
         let beginning = Beginning::Joins(member);
         self.machines.push(Machine::beginning(id, beginning, &self.plan, self.bug, seed));
+        self.machine_mut(id).ledger = self.machines[0].ledger;
         self.start(id);
         id
     }

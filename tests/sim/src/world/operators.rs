@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
-use node::Beginning;
 use node::admission::{PeerProgress, Record};
 use store::anatomy::Anatomy;
 
@@ -60,7 +59,6 @@ pub(super) struct Operators {
     rejection_due: Option<Instant>,
     /// The member that is being replaced.
     leaving: Option<NodeId>,
-    has_lost_founder: bool,
 }
 
 impl World {
@@ -95,21 +93,28 @@ impl World {
         self.notes_of(witness)?.1.records.get(&id).copied()
     }
 
-    /// Whether the cluster, and its ledger, can do without this node.
-    fn can_spare(&self, id: NodeId) -> bool {
+    /// Whether the cluster, and its ledger, can do without a node.
+    fn can_spare(&self) -> bool {
         let is_idle = self.operators.lost.is_none() && self.operators.leaving.is_none();
-        let is_needed = self.is_in_ledger(id) && self.operators.has_lost_founder;
-        is_idle && !is_needed && self.ids().count() >= VOTERS_MIN && self.are_members_settled()
+        is_idle
+            && self.is_ledger_settled()
+            && self.ids().count() >= VOTERS_MIN
+            && self.are_members_settled()
     }
 
-    pub(super) fn is_in_ledger(&self, id: NodeId) -> bool {
-        self.plan.has_ledger && matches!(self.machine(id).beginning, Beginning::Founds(_))
+    /// Whether the nodes that run know that exactly the members are the replicas of the ledger.
+    pub(super) fn is_ledger_settled(&self) -> bool {
+        let mut known =
+            self.present().filter_map(|machine| machine.node.as_ref()?.members()).peekable();
+        !self.plan.has_ledger
+            || known.peek().is_some()
+                && known.all(|it| self.ids().eq(it.ledger_group().iter().copied()))
     }
 
     /// See [`crate::plan::Fault::RollBack`].
     pub(super) fn roll_back(&mut self) {
         let mut choices = Vec::new();
-        for (id, copy) in self.operators.copies.iter().filter(|(id, _)| self.can_spare(**id)) {
+        for (id, copy) in self.operators.copies.iter().filter(|_| self.can_spare()) {
             let knows = |witness: &NodeId| {
                 copy.members.contains(witness)
                     && !self.machine(*witness).is_stopping
@@ -127,7 +132,6 @@ impl World {
         self.machine_mut(id).disk.roll_back(copy.sectors);
         self.operators.lost = Some(id);
         self.operators.rejection_due = Some(self.now + REJECTED_WITHIN);
-        self.operators.has_lost_founder |= self.is_in_ledger(id);
         self.start(id);
         self.hinder(id, witness);
     }
@@ -167,8 +171,7 @@ impl World {
     /// before the next.
     pub(super) fn replace_somebody(&mut self, target: Target) {
         let id = self.choose(target);
-        if self.can_spare(id) {
-            self.operators.has_lost_founder |= self.is_in_ledger(id);
+        if self.can_spare() {
             self.operators.leaving = Some(id);
         } else if self.operators.leaving.is_none() {
             self.operators.leaving = self.operators.lost;

@@ -69,8 +69,10 @@ impl World {
     /// Checks that every acknowledged entry of the ledger is at its position on every node.
     fn check_ledger(&mut self) {
         let reads: Vec<_> = self.clients.entries().into_iter().flat_map(Entries::reads).collect();
-        let founders: Vec<NodeId> = self.ids().filter(|id| self.is_in_ledger(*id)).collect();
-        for (id, (words, expected)) in founders.iter().cycle().zip(reads) {
+        self.run_while(RECOVERY, |world| !world.is_ledger_settled());
+        assert!(self.is_ledger_settled(), "ledger: the replicas are not the members");
+        let replicas: Vec<NodeId> = self.ids().collect();
+        for (id, (words, expected)) in replicas.iter().cycle().zip(reads) {
             let end = self.now + RECOVERY;
             let mut found = kv::Reply::Nil;
             // The node may still be fetching the entry from others.

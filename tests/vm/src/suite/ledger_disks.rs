@@ -72,3 +72,26 @@ pub fn small(world: &mut World) -> Result<()> {
     }
     Ok(())
 }
+
+/// A full ledger goes on when the disks have grown, twice.
+pub fn grown(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--disk-size", "16"])?;
+    let (entry, mut length) = ("x".repeat(30_000), 0);
+    for mib in ["16", "32", "64"] {
+        cluster.up(&["--disk-size", mib])?;
+        let before = std::mem::replace(&mut length, cluster.append_retrying(1, &entry)?);
+        let refusal = loop {
+            match cluster.append(1, &entry) {
+                Ok(position) => length = position,
+                Err(error) => break format!("{error:#}"),
+            }
+        };
+        ensure!(refusal.contains("is full") && length >= before * 19 / 10, "{refusal} at {length}");
+        wait::until("a backup has all", TIMEOUT, || {
+            Ok(cluster.json(2, "/v1/ledger")?["stored"] == format!("1-{length}"))
+        })?;
+        cluster.control_each("kill", &[1, 2, 3])?;
+        ensure!(verdict(&cluster, 2, 0)?["entries"] == length);
+    }
+    Ok(())
+}

@@ -88,7 +88,8 @@ fn members(cluster: &Cluster, node: u16) -> Result<Vec<(u64, String)>> {
 
 /// Boots a machine in the place of node 4 with an empty disk and the number of a removed node. It must stop.
 fn number_is_refused(cluster: &Cluster, gone: u16) -> Result<()> {
-    let machine = Machine::renumbered(cluster, 4, gone)?;
+    let mut machine = Machine::renumbered(cluster, 4, gone)?;
+    machine.replace("keys/node-4", &format!("keys/node-{gone}"))?;
     cluster.control("kill", 4)?;
     cluster.unpin(4)?;
     expect_end(cluster, 4, &machine, BAD_SETTING, "numbers are not used twice")?;

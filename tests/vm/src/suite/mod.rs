@@ -28,6 +28,7 @@ mod invalid_requests;
 mod leases;
 mod ledger;
 mod ledger_disks;
+mod ledger_members;
 mod libraries;
 mod members;
 mod mesh;
@@ -204,6 +205,11 @@ pub const ALL: &[Test] = &[
     full("damaged-everywhere", 120, damage::nowhere),
     default("ledger", 120, ledger::survives),
     full("ledger-damaged", 120, ledger_disks::damaged),
+    full("ledger-reads", 120, ledger_members::reads),
+    full("ledger-grown", 180, ledger_disks::grown),
+    full("ledger-replaced", 400, ledger_members::replaced),
+    default("ledger-shrunk", 120, ledger_members::shrunk),
+    full("ledger-released", 400, ledger_members::released),
     full("ledger-small", 120, ledger_disks::small),
     full("absence", 120, absence::comes_back),
     default("slow-disk", 90, failures::slow_disks),

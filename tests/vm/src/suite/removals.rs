@@ -11,9 +11,9 @@ use nix::sys::signal::{Signal, kill};
 use super::rolling::LAST_RELEASED;
 use super::{World, require_file, require_guests};
 
-/// The founders are replaced one by one.
+/// The founders of a ledger with fixed members are replaced one by one.
 pub fn founders(world: &mut World) -> Result<()> {
-    let cluster = world.boot(&[])?;
+    let cluster = world.boot(&["--ledger-members", "fixed"])?;
     cluster.append_retrying(1, "entry")?;
     cluster.run(&["add"])?;
     cluster.control("stop", 3)?;

@@ -133,7 +133,13 @@ pub const BFT_ANSWERS_MAX: u32 = 32;
 /// decision of 32 replicas on two cores took three times as long.
 pub const BFT_CHECKS_PER_ITERATION: u64 = BFT_REPLICAS_MAX as u64 / 2;
 
-/// In groups of at least this size, replicas keep a table for each key, if they can spare the memory.
+/// While a batch is in flight, the primary waits at most this long for more requests.
+pub const BFT_BATCH_DELAY_MS: u64 = 30;
+
+/// How far the timestamp of a proposal may be from the clock of a replica that votes for it.
+pub const BFT_CLOCK_TOLERANCE_MS: u64 = 10_000;
+
+/// Founding groups of at least this size set memory aside for a table for each key.
 pub const BFT_TABLES_FROM_REPLICAS: usize = 8;
 
 /// In groups of at least this size, a few replicas verify decisions, and vouch for them to the others.
@@ -205,6 +211,15 @@ pub const LEDGER_FETCH_MAX_BLOCKS: u8 = 32;
 
 /// … and their total size; a single larger block is sent alone.
 pub const LEDGER_FETCH_MAX_BYTES: usize = 64 * 1024;
+
+/// Number of entries in the response to a range query by default, …
+pub const LEDGER_PAGE_ENTRIES: u64 = 100;
+
+/// … at most, …
+pub const LEDGER_PAGE_MAX_ENTRIES: u64 = 1_000;
+
+/// … and the size of their text after which no further one is added.
+pub const LEDGER_PAGE_BYTES: usize = 128 * 1024;
 
 /// How long a read waits for an entry that the node does not have yet.
 pub const LEDGER_READ_WITHIN_MS: u64 = 2_000;

@@ -2,14 +2,12 @@
 //! given.
 
 use alloc::string::ToString;
-use alloc::vec;
-use core::ops::RangeInclusive;
 
-use base::notation::Unit;
 use base::{Duration, LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
 use net::http::{self, Request};
+use service::query::{number, parameters, seconds};
 use service::{ErrorCode, RouteArguments, ServiceError, invalid, parse};
 
 /// A hundred years.
@@ -54,23 +52,6 @@ fn with_key(request: &Request, key: &str, names: &[&str]) -> RouteArguments {
     Ok(arguments)
 }
 
-/// The values of these parameters. Others are an error: a misspelled `ttl` would keep a lock forever.
-fn parameters(request: &Request, names: &[&str]) -> RouteArguments {
-    let mut values = vec![Bytes::new(); names.len()];
-    for (name, value) in request.parameters() {
-        let Some(index) = names.iter().position(|known| *known == name) else {
-            let known = if names.is_empty() { "none".into() } else { names.join(", ") };
-            return Err(invalid(format_args!("unknown query parameter; supported here: {known}")));
-        };
-        // An empty number is usually a variable that was not set.
-        let value = value.filter(|value| !value.is_empty() || matches!(name, "prefix" | "cursor"));
-        let value = value
-            .ok_or_else(|| invalid(format_args!("{name} is empty or has an invalid escape")))?;
-        values[index] = value.into();
-    }
-    Ok(values)
-}
-
 /// The condition of a write: a version, which is 0 if the key must not exist, or `*` if it must.
 fn expected_version(request: &Request) -> Result<Bytes, ServiceError> {
     let (same, other) = (request.field("if-match"), request.field("if-none-match"));
@@ -106,38 +87,6 @@ pub(super) fn long_poll(
     let seconds = seconds("timeout", timeout, 0..=limits::LONG_POLL_MAX_SECONDS)?;
     let span = Duration::from_secs(seconds.unwrap_or(limits::LONG_POLL_SECONDS));
     Ok(number("wait", wait, 0..=u64::MAX)?.map(|version| (LogIndex(version), span)))
-}
-
-/// Like [`number`], or a duration such as `5m`.
-fn seconds(
-    name: &str,
-    word: &[u8],
-    range: RangeInclusive<u64>,
-) -> Result<Option<u64>, ServiceError> {
-    let text =
-        str::from_utf8(word).ok().filter(|_| word.last().is_some_and(u8::is_ascii_alphabetic));
-    match text.map(|text| Unit::SECONDS.parse::<u64>(text)) {
-        Some(Ok(seconds)) => number(name, seconds.to_string().as_bytes(), range),
-        Some(Err(problem)) => Err(invalid(format_args!("{name}: {problem}"))),
-        None => number(name, word, range),
-    }
-}
-
-/// A number, if it was given. It may be in quotes, like an `ETag`.
-pub(super) fn number(
-    name: &str,
-    word: &[u8],
-    range: RangeInclusive<u64>,
-) -> Result<Option<u64>, ServiceError> {
-    match str::from_utf8(word).ok().and_then(http::version_of) {
-        _ if word.is_empty() => Ok(None),
-        Some(number) if range.contains(&number) => Ok(Some(number)),
-        _ => Err(invalid(format_args!(
-            "{name} must be a number from {} to {}",
-            range.start(),
-            range.end()
-        ))),
-    }
 }
 
 #[cfg(test)]

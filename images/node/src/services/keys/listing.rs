@@ -4,9 +4,8 @@ use base::limits;
 use bytes::Bytes;
 use kv::KvMachine;
 use service::Response;
+use service::query::number;
 use shell::{Listing, Record, Value};
-
-use super::arguments::number;
 
 /// Approximate size of a key's JSON object, without the key.
 const ROW_BYTES: usize = 40;

@@ -12,14 +12,15 @@ struct Group {
 }
 
 impl Group {
-    /// Node 1 leads. The `founders` know each other.
-    fn new(size: u16, founders: &[u16], version: u32) -> Group {
+    /// Node 1 leads. The nodes of `ledger_group` know each other.
+    fn new(size: u16, ledger_group: &[u16], version: u32) -> Group {
         let voters: Vec<u16> = (1..=size).collect();
         let at = |id: &u16| {
             let mut at = At::founding(*id, &voters);
             at.members.set_agreed(Settings { version, ..STORAGE }, at.now);
-            if founders.contains(id) {
-                at.members.founders = Founders(founders.iter().copied().map(node).collect());
+            if ledger_group.contains(id) {
+                at.members.ledger_group =
+                    LedgerGroup(ledger_group.iter().copied().map(node).collect());
             }
             at
         };

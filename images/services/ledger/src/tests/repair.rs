@@ -1,27 +1,52 @@
 //! Disks that lack blocks, because their node was away or they are damaged.
 
+use std::cell::RefCell;
+
 use ledger::Decision;
+use store::anatomy::Anatomy;
 
 use super::*;
 
-fn entry(position: u64) -> Bytes {
+pub(super) fn entry(position: u64) -> Bytes {
     format!("<entry {position}>").into()
 }
 
 impl World {
-    fn append_up_to(&mut self, last: u64) {
-        for at in self.length(1) + 1..=last {
-            assert_eq!(position(&self.answer(1, Command::Append(entry(at)))), at.cast_signed());
+    pub(super) fn append_up_to(&mut self, last: u64) {
+        let node = self.voters()[0];
+        for at in self.length(node) + 1..=last {
+            assert_eq!(position(&self.answer(node, Command::Append(entry(at)))), at.cast_signed());
         }
         self.run(300);
     }
 
-    fn damage(&mut self, node: u16, bytes: &[u8]) -> usize {
+    pub(super) fn damage(&mut self, node: u16, bytes: &[u8]) -> usize {
         self.disks[usize::from(node) - 1].corrupt(Region::of(SECTORS).entries, bytes)
     }
 
+    /// Destroys sectors of headers and of bodies on an intact disk, but none that these blocks need.
+    fn destroy_sectors(&mut self, node: u16, spared: &[u64], rarity: u64) {
+        let catalog = &self.replica(node).history.catalog;
+        let spared = Vec::from_iter(spared.iter().map(|it| catalog.find(*it).unwrap().start));
+        let (part, disk) =
+            (Region::of(SECTORS).entries, RefCell::new(&mut self.disks[usize::from(node) - 1]));
+        let read = |at| *disk.borrow_mut().sector(part.first + at);
+        let image = Anatomy::without_snapshots(part.sectors).unwrap().look(&read).unwrap();
+        let mut is_needed = BTreeMap::<u64, bool>::new();
+        for record in image.records {
+            for at in
+                (record.copy.sector..=record.payload.unwrap().1.sector).chain([record.slot.sector])
+            {
+                *is_needed.entry(at).or_default() |= spared.contains(&record.index.0);
+            }
+        }
+        for (at, _) in is_needed.into_iter().filter(|it| !it.1 && self.prng.chance(1, rarity)) {
+            disk.borrow_mut().sector(part.first + at).fill(at as u8 % 2);
+        }
+    }
+
     /// Runs until all nodes have all of so many entries. Then each must serve and prove them alone.
-    fn expect_complete(&mut self, length: u64) {
+    pub(super) fn expect_complete(&mut self, length: u64) {
         let is_complete = |world: &World, node| {
             world.of(node).replica.as_ref().is_some_and(|it| {
                 it.history.durable() == format!("1-{length}")
@@ -30,14 +55,14 @@ impl World {
             })
         };
         let began = self.now;
-        while let Some(node) = (1..=4).find(|node| !is_complete(self, *node)) {
+        while let Some(node) = self.voters().into_iter().find(|node| !is_complete(self, *node)) {
             let is_late = self.now.since(began).as_millis() > 20_000;
             assert!(!is_late, "{:?} {:#?}", self.of(node).show_status(), self.notes);
             self.run(20);
         }
         self.run(50);
-        (1..=4).for_each(|node| self.crash(node));
-        for node in 1..=4 {
+        self.voters().into_iter().for_each(|node| self.crash(node));
+        for node in self.voters() {
             self.start(node, false);
             while self.of(node).replica.is_none() {
                 self.run(1);
@@ -68,7 +93,7 @@ fn left_behind() -> World {
     while world.length(4) < 96 {
         world.run(1);
     }
-    assert!(world.replica(4).history.find(50).is_none(), "it was away");
+    assert!(world.replica(4).history.positions.find(50).is_none(), "it was away");
     world
 }
 
@@ -101,7 +126,7 @@ fn one_copy_is_enough_and_none_is_reported() {
 fn a_forged_block_is_not_believed() {
     let mut world = World::new(4);
     world.append_up_to(3);
-    let genuine = world.replica(1).bft.log().certificate(Sequence(2)).unwrap().clone();
+    let genuine = world.of(1).bft().unwrap().log().certificate(Sequence(2)).unwrap().clone();
     let request = ledger::Request {
         author: Author::Gateway(id(1)),
         serial: 9,
@@ -113,7 +138,7 @@ fn a_forged_block_is_not_believed() {
     (1..=3).for_each(|node| world.crash(node));
     assert_eq!(world.damage(4, &entry(2)), 1);
     for certificate in [genuine, altered.into()] {
-        let bad = |world: &World| world.replica(4).bft.status().counters.bad_signatures;
+        let bad = |world: &World| world.of(4).bft().unwrap().status().counters.bad_signatures;
         let (asked, before) = (world.ask(4, Command::Get(2)), bad(&world));
         let blocks = vec![Decision { batch: batch.clone(), certificate }.encode()];
         for _ in 0..30 {
@@ -129,6 +154,16 @@ fn a_forged_block_is_not_believed() {
     assert_eq!(world.replica(4).history.durable(), "1-1 3-3");
     (1..=3).for_each(|node| world.start(node, false));
     world.expect_complete(3);
+}
+
+#[test]
+fn a_block_that_nobody_has_does_not_keep_the_next_from_being_repaired() {
+    let mut world = World::new(7);
+    world.append_up_to(6);
+    (1..=4).for_each(|node| assert_eq!(world.damage(node, &entry(3)), 1));
+    assert_eq!(world.damage(2, &entry(4)), 1);
+    world.ask(2, Command::Get(3));
+    assert_eq!(world.answer(2, Command::Get(4)), Reply::Bulk(entry(4)));
 }
 
 #[test]
@@ -160,31 +195,54 @@ fn damage_is_found_and_repaired_without_a_read() {
     assert_eq!(world.replica(3).damage, Damage::None);
 }
 
-/// Blocks, checkpoints and states rot on all disks, twice, but each block stays intact on one. The power also
-/// fails during the repair. `ROT_SEEDS` sets the number of runs.
+/// Every sector of one disk is destroyed while its node runs, and later while it is off.
+#[test]
+fn headers_that_are_lost_with_their_copies_are_mere_damage() {
+    let mut world = World::new(8);
+    world.append_up_to(19);
+    world.destroy_sectors(2, &[], 1);
+    assert_eq!(world.answer(2, Command::Get(9)), Reply::Bulk(entry(9)));
+    world.run(300);
+    world.destroy_sectors(3, &[], 1);
+    world.restart_all();
+    world.expect_complete(19);
+}
+
+/// Whole sectors rot on all disks, and later single bits, but each block stays intact on one. The power also
+/// fails during the repair, and every other run replaces members.
 #[test]
 fn bit_rot_on_all_disks_loses_nothing() {
-    for seed in 0..std::env::var("ROT_SEEDS").map_or(6, |it| it.parse().unwrap()) {
-        println!("seed {seed}");
+    for seed in seeds(6) {
         let (mut world, mut prng, mut length) = (World::new(seed), Prng::new(!seed), 0);
-        for _ in 0..2 {
-            length += prng.between(1, 70);
-            world.append_up_to(length);
-            let rarity = prng.between(2, 40);
-            for at in 1..=length {
-                let intact = prng.between(1, 4) as u16;
-                for node in (1..=4).filter(|node| *node != intact && prng.chance(1, rarity)) {
-                    world.damage(node, &entry(at));
-                }
+        for are_sectors in [true, false] {
+            let more = prng.between(1, 70);
+            if seed % 2 == 1 {
+                world.append_up_to(length + prng.below(more));
+                world.replace(world.voters()[prng.below(4) as usize]);
             }
-            for state in world.replica(1).copies.clone().values() {
-                world.damage(prng.between(1, 4) as u16, &Digest::of(state).0);
+            length += more;
+            world.append_up_to(length);
+            let (voters, rarity) = (world.voters(), prng.between(1, 20));
+            let last = world.replica(voters[0]).ledger.applied().0;
+            let (stride, offset) = (prng.between(1, 16), prng.below(4));
+            let keeper = |at: u64| voters[(at / stride + offset) as usize % 4];
+            for &node in &voters {
+                if are_sectors {
+                    world.destroy_sectors(
+                        node,
+                        &Vec::from_iter((1..=last).filter(|at| keeper(*at) == node)),
+                        rarity,
+                    );
+                } else {
+                    let rotten =
+                        (1..=length).filter(|at| keeper(*at) != node && prng.chance(1, rarity));
+                    rotten.for_each(|at| _ = world.damage(node, &entry(at)));
+                }
             }
             world.restart_all();
             world.run(prng.between(1, 400));
-            let node = prng.between(1, 4) as u16;
-            world.crash(node);
-            world.start(node, false);
+            world.crash(keeper(seed));
+            world.start(keeper(seed), false);
             world.expect_complete(length);
         }
     }

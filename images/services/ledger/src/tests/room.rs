@@ -58,7 +58,14 @@ fn a_ledger_beyond_its_limit_still_serves_what_it_has() {
         };
         let now = world.now;
         let service = world.nodes[0].as_mut().unwrap();
-        let _ = service.replica.as_mut().unwrap().bft.propose(request.seal(&key, &keyring), now);
+        let _ = service
+            .replica
+            .as_mut()
+            .unwrap()
+            .bft
+            .as_mut()
+            .unwrap()
+            .propose(request.seal(&key, &keyring), now);
         world.run(8);
         if (1..=4).all(|node| world.of(node).replica.as_ref().unwrap().full.is_some()) {
             break;
@@ -161,5 +168,29 @@ fn a_small_signature_log_only_slows_writers_down() {
             assert_eq!((world.replica(node).full, world.length(node)), (None, world.length(1)));
             assert_eq!(world.replica(node).damage, Damage::None);
         }
+    }
+}
+
+/// The last extension grows, too: the disk may grow again before its table lists that one.
+#[test]
+fn a_full_ledger_goes_on_in_further_partitions() {
+    let (mut world, mut length) = (World::with_disks(9, 32_768), 0);
+    let entry = |at: u64| Bytes::from(format!("{at:05}").repeat(6_000));
+    for extensions in [&[][..], &[(40_000, 2_100)], &[(40_000, 3_100), (90_000, 1_024)]] {
+        let kind = store::Kind::ENTRIES;
+        world.partitions.splice(
+            2..,
+            extensions.iter().map(|&(first, sectors)| store::Partition { kind, first, sectors }),
+        );
+        world.restart_all();
+        world.run(1_000);
+        let before = length;
+        while let Reply::Array(_) = world.answer(1, Command::Append(entry(length + 1))) {
+            length += 1;
+        }
+        assert!(length > before + 20, "{length} {:?}", world.notes);
+        (1..=length)
+            .for_each(|at| assert!(world.answer(2, Command::Get(at)) == Reply::Bulk(entry(at))));
+        assert_eq!(world.replica(2).repair.fetched, 0);
     }
 }

@@ -66,7 +66,7 @@ impl<'a> Collection<'a> {
             created: clock::since_1970().as_secs(),
             settings: serde_json::to_value(Settings::of(description))?,
         };
-        let mut collector = Collector::new(origin, state, Watched(files::scratch()?))?;
+        let mut collector = Collector::new(origin, state, Watched(files::scratch()?));
         files::announce("verifying the earlier ledgers");
         for ledger in ledgers::all(Path::new(ledgers::FOLDER)) {
             match ledger.open() {
@@ -93,16 +93,16 @@ impl<'a> Collection<'a> {
         self.collector.note_missing(sentence);
     }
 
-    /// Waits for the batches that the founders have voted for, while enough of them run to decide them.
+    /// Waits for the batches that the replicas have voted for, while enough of them run to decide them.
     fn await_decisions(&mut self) -> anyhow::Result<()> {
         let (description, deadline) = (self.description, clock::now() + TIMEOUT);
         while let Some(batch) = self.collector.awaited_batch() {
             files::announce("waiting for the ledger's latest entries");
-            let founders = description.node_numbers().filter(|node| *node <= description.founders);
+            let replicas = description.node_numbers().filter(|node| description.has_key(*node));
             let ask =
                 |node| Some((node, client::page(description.http_port(node), "/v1/ledger").ok()?));
             let answers: Vec<_> =
-                founders.filter(|node| is_running(*node)).filter_map(ask).collect();
+                replicas.filter(|node| is_running(*node)).filter_map(ask).collect();
             let quorum = answers.first().and_then(|(_, status)| status["quorum"].as_u64());
             let is_last_try =
                 clock::now() >= deadline || quorum.is_none_or(|it| it > answers.len() as u64);
@@ -136,7 +136,7 @@ pub(super) fn from_running(
     let mut collection = Collection::new(description, state)?;
     collection.add(first, Ok(file))?;
     for node in followers_first(description).into_iter().filter(|node| *node != first) {
-        if collection.collector.wants(node_id(node)?) {
+        if collection.collector.wants_more() {
             collection.add(node, copying::disk_of(description, node))?;
         }
     }

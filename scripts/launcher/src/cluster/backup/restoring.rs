@@ -5,14 +5,12 @@
 //! interrupted.
 
 use std::fs::{self, File};
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use backup::{INDEX_GAP, Manifest, NewCluster, Shape};
 use base::LogIndex;
 use block::SECTOR_BYTES;
-use crypto::KEY_BYTES;
 use serde_json::{Value, json};
 
 use super::files::{self, Opened, Watched};
@@ -180,7 +178,7 @@ fn give_up(
         let file = Watched(File::open(disks::path(description, node))?);
         let disk = collecting::open(description, node, &file)?;
         Ok(disk.log_end()?.index == index
-            && (!description.has_keys || disk.last_vote()? <= batches))
+            && (!description.has_keys || disk.last_vote()?.1 <= batches))
     };
     if launch::stop_all(description).is_ok()
         && description.node_numbers().all(|node| is_unused(node).unwrap_or(false))
@@ -248,9 +246,7 @@ impl Staging {
             let path = disks::path(description, node);
             files.push(Watched(File::options().read(true).write(true).open(path)?));
             if description.has_keys {
-                let mut secret = [0; KEY_BYTES];
-                File::open(keys::path(Path::new("."), node))?.read_exact(&mut secret)?;
-                secrets.push(secret);
+                secrets.push(keys::read_secret(&keys::path(Path::new("."), node))?);
             }
         }
         let cluster = collecting::cluster_id(description)?;

@@ -145,7 +145,7 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
     {
         let owner =
             (cluster_id(&plan.cluster)?, NodeId::new(*node).context("invalid node number")?);
-        let has_ledger = plan.cluster.has_keys && *node <= plan.cluster.founders;
+        let has_ledger = plan.cluster.has_key(*node);
         let disk_sectors = (u64::from(placement.disk_mib) << 20) / SECTOR_BYTES as u64;
         let shape =
             Shape { nodes: plan.cluster.founders, disk_sectors, has_ledger, has_images: true };

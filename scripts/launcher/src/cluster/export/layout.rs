@@ -157,10 +157,11 @@ fn cost(cluster: &Description, lost: &BTreeSet<u16>) -> Option<&'static str> {
     if !is_majority(&cluster.nodes, |node| !lost.contains(&node)) {
         return Some(MAJORITY);
     }
-    let quorum = Quorums::of(cluster.founders.into(), FaultBound::Quarter).ok()?.quorum();
-    let is_founder = |node: &&u16| **node <= cluster.founders;
-    let left = cluster.nodes.difference(lost).filter(is_founder).count();
-    let matters = cluster.has_keys && lost.iter().any(|node| is_founder(&node));
+    let replicas = cluster.replicas();
+    let quorum = Quorums::of(replicas.len(), FaultBound::Quarter).ok()?.quorum();
+    let is_replica = |node: &&u16| replicas.contains(node);
+    let left = cluster.nodes.difference(lost).filter(is_replica).count();
+    let matters = cluster.has_keys && lost.iter().any(|node| is_replica(&node));
     (matters && left < quorum).then_some("the ledger its quorum")
 }
 

@@ -140,6 +140,7 @@ fn add(cluster: &mut Description, layout: &mut Layout, host: &str) -> anyhow::Re
     ensure!(cluster.nodes.len() < NODES_MAX.into(), "a cluster can have up to {NODES_MAX} nodes");
     layout.assign(cluster.next_node, host, cluster);
     cluster.nodes.insert(cluster.next_node);
+    super::handover::invite(cluster, cluster.next_node);
     cluster.next_node += 1;
     Ok(())
 }

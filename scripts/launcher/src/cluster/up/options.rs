@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::{DISK_MIB_MIN, NODES_MAX};
 use crate::arguments::{absolute_path, amount};
 use crate::cluster::export;
-use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
+use crate::cluster::state::{Clients, LedgerMembers, Machine, Net, Reads, Services};
 use crate::cluster::{config, resolver, token, tracing};
 
 /// The options of `up`, from the command line or a file. Those that are not set have defaults.
@@ -64,6 +64,10 @@ pub struct Options {
     #[arg(long = "adversary")]
     #[serde(skip)]
     pub is_adversary: bool,
+    /// Whether the ledger's replicas change with 'add' and 'remove': dynamic (default), or fixed, as in
+    /// clusters of 0.2.0 and earlier. There is no way back to fixed
+    #[arg(long, value_name = "NAME")]
+    pub ledger_members: Option<LedgerMembers>,
     /// Linearizable reads by index (default) or lease. Leases need a clock that runs on while a machine is
     /// paused: KVM, or --append coterie.clock=continuous
     #[arg(long, value_name = "NAME")]
@@ -131,6 +135,7 @@ impl Options {
             disk_dir: self.disk_dir.or(others.disk_dir),
             image: self.image.or(others.image),
             is_adversary: self.is_adversary || others.is_adversary,
+            ledger_members: self.ledger_members.or(others.ledger_members),
             reads: self.reads.or(others.reads),
             ring_size: self.ring_size.or(others.ring_size),
             is_packed: self.is_packed.or(others.is_packed),

@@ -1,4 +1,4 @@
-//! The founders keep the ledger. Its membership is fixed, so each one that is removed is lost to it for good.
+//! The replicas of the ledger. It takes a quorum of them to replace one, so removals must leave a quorum.
 
 use alloc::vec::Vec;
 
@@ -8,12 +8,12 @@ use raft::Configuration;
 
 use super::message::{Delay, Reason, Verdict};
 
-/// The founders; none if there is no ledger, or this node has not heard of it.
+/// The replicas; none if there is no ledger, or this node has not heard of it.
 #[derive(Clone, Debug, Default)]
-pub struct Founders(pub Vec<NodeId>);
+pub struct LedgerGroup(pub Vec<NodeId>);
 
-impl Founders {
-    /// Checks that the ledger keeps a quorum of founders that are present if a node leaves. A quorum that is
+impl LedgerGroup {
+    /// Checks that the ledger keeps a quorum of replicas that are present if a node leaves. A quorum that is
     /// lost already needs no protection.
     pub(super) fn check_removal(
         &self,

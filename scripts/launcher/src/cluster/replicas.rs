@@ -1,4 +1,4 @@
-//! The quorum of the ledger. Only the founders of a cluster take part in it, and nobody can replace them.
+//! The replicas of the ledger, and their quorum, without which they can neither append nor change.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +11,16 @@ use super::status::NodeStatus;
 use super::{client, disks};
 use crate::script;
 
-/// The founders that are left.
+/// The replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Founders {
-    /// How many there were.
-    all: u16,
-    quorum: usize,
+pub(super) struct Replicas {
+    founders: u16,
+    is_dynamic: bool,
+    all: BTreeSet<u16>,
     /// Those that can still take part: they are not removed or rejected, and have not lost their disks.
     able: BTreeSet<u16>,
     /// Those of them that are running.
-    running: BTreeSet<u16>,
+    pub(super) running: BTreeSet<u16>,
 }
 
 /// What the nodes have to be told about the ledger when one of them is removed.
@@ -32,28 +32,42 @@ pub(super) enum Guard {
     Off,
 }
 
-impl Founders {
+impl Replicas {
     /// `None` if the cluster has no ledger.
-    pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Founders> {
-        let all = Some(description.founders).filter(|_| description.has_keys)?;
-        let quorum = Quorums::of(all.into(), FaultBound::Quarter).ok()?.quorum();
-        let (mut able, mut running) = (BTreeSet::new(), BTreeSet::new());
-        for status in nodes.iter().filter(|status| status.node <= all && !status.health.is_out()) {
+    pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Replicas> {
+        description.has_keys.then_some(())?;
+        let (mut able, mut running, mut latest) = (BTreeSet::new(), BTreeSet::new(), None);
+        for status in nodes.iter().filter(|it| description.has_key(it.node) && !it.health.is_out())
+        {
             let node = status.node;
             let problem = disks::problem(description, node).ok().flatten();
-            let ask = || client::page(description.http_port(node), "/v1/ledger");
-            let is_off =
-                status.raft.is_some() && ask().is_ok_and(|ledger| ledger["state"] == "off");
-            if !is_off && !problem.is_some_and(|problem| problem.is_lost()) {
+            let ask = |_| client::page(description.http_port(node), "/v1/ledger").ok();
+            let ledger = status.raft.as_ref().and_then(ask).unwrap_or_default();
+            latest = latest.max(ledger["number"].as_u64().zip(members(&ledger)));
+            if ledger["state"] != "off" && !problem.is_some_and(|problem| problem.is_lost()) {
                 able.insert(node);
                 running.extend((status.state == "running").then_some(node));
             }
         }
-        Some(Founders { all, quorum, able, running })
+        let all = latest.map_or_else(|| description.replicas(), |(_, members)| members);
+        let (founders, is_dynamic) = (description.founders, description.has_dynamic_ledger());
+        Some(Replicas { founders, is_dynamic, able: &able & &all, running: &running & &all, all })
+    }
+
+    pub(super) fn quorum(&self) -> usize {
+        quorum_of(self.all.len())
+    }
+
+    /// Whether those that run can hand the ledger over to a group without this replica, and go on in that.
+    pub(super) fn can_dismiss(&self, node: u16) -> bool {
+        self.is_dynamic
+            && self.all.contains(&node)
+            && self.running.len() >= self.quorum()
+            && self.clone().without(node).running.len() >= quorum_of(self.all.len() - 1)
     }
 
     /// The same after a node has left.
-    pub(super) fn without(mut self, node: u16) -> Founders {
+    pub(super) fn without(mut self, node: u16) -> Replicas {
         self.able.remove(&node);
         self.running.remove(&node);
         self
@@ -61,7 +75,7 @@ impl Founders {
 
     /// Whether a quorum is left, running or not.
     pub(super) fn has_quorum(&self) -> bool {
-        self.able.len() >= self.quorum
+        self.able.len() >= self.quorum()
     }
 
     /// Checks that the removal of a node does not cost the ledger its quorum.
@@ -69,7 +83,7 @@ impl Founders {
     /// # Errors
     /// If it does, with what to do instead.
     pub(super) fn check_removal(&self, node: u16, abandons: bool) -> anyhow::Result<Guard> {
-        if node > self.all {
+        if !self.all.contains(&node) {
             return Ok(Guard::On);
         } else if abandons || !self.able.contains(&node) || !self.has_quorum() {
             return Ok(Guard::Off);
@@ -77,17 +91,17 @@ impl Founders {
         let rest = self.clone().without(node);
         anyhow::ensure!(
             rest.has_quorum(),
-            "the ledger would lose its quorum for good: {}, and nodes that were added later cannot replace \
-             founders.\n{}\nTo give the ledger up instead, so that it accepts no more entries, run '{}'",
+            "the ledger would lose its quorum for good: {}.\n{}\nTo give the ledger up instead, so that it \
+             accepts no more entries, run '{}'",
             rest.count(),
-            way_out(),
+            self.way_out(),
             script::on_this_cluster(&format!("remove {node} --abandon-ledger"))
         );
-        // A founder that is off may never return.
+        // A replica that is off may never return.
         anyhow::ensure!(
-            rest.running.len() >= self.quorum,
-            "the ledger needs a quorum of {} other founders that are running; first start {} with '{}'",
-            self.quorum,
+            rest.running.len() >= self.quorum(),
+            "the ledger needs a quorum of {} other replicas that are running; first start {} with '{}'",
+            self.quorum(),
             names(rest.able.difference(&rest.running).copied()),
             script::on_this_cluster("up")
         );
@@ -96,7 +110,11 @@ impl Founders {
 
     fn count(&self) -> String {
         let left = names(self.able.iter().copied());
-        format!("it needs {} of its {} founders, with only {left} left", self.quorum, self.all)
+        format!(
+            "it needs {} of its {} replicas, with only {left} left",
+            self.quorum(),
+            self.all.len()
+        )
     }
 
     /// Why the ledger accepts no entries, if it lacks a quorum.
@@ -105,54 +123,77 @@ impl Founders {
             let count = self.count();
             return Some(format!(
                 "the ledger has no quorum and accepts no entries: {count}. {}",
-                way_out()
+                self.way_out()
             ));
         }
         let off = names(self.able.difference(&self.running).copied());
-        (self.running.len() < self.quorum).then(|| {
+        (self.running.len() < self.quorum()).then(|| {
             format!(
-                "the ledger has no quorum until {} founders are running; not running: {off}",
-                self.quorum
+                "the ledger has no quorum until {} replicas are running; not running: {off}",
+                self.quorum()
             )
         })
     }
 
     /// A warning if the ledger has no quorum, or would have none after one more failure.
     pub(super) fn warning(&self) -> Option<String> {
-        let is_tight = self.able.len() == self.quorum;
-        let tight =
-            || format!("the ledger tolerates no further failure: {}. {}", self.count(), way_out());
+        let is_tight = self.able.len() == self.quorum();
+        let tight = || {
+            format!("the ledger tolerates no further failure: {}. {}", self.count(), self.way_out())
+        };
         self.problem().or_else(|| is_tight.then(tight))
     }
 
     /// For `status --json`.
     pub(super) fn to_json(&self) -> Value {
         json!({
-            "founders": self.all,
-            "quorum": self.quorum,
+            "founders": self.founders,
+            "replicas": self.all,
+            "is_dynamic": self.is_dynamic,
+            "quorum": self.quorum(),
             "left": self.able,
             "running": self.running,
-            "has_quorum": self.running.len() >= self.quorum,
+            "has_quorum": self.running.len() >= self.quorum(),
             "problem": self.problem(),
         })
     }
+
+    fn way_out(&self) -> String {
+        let run = script::on_this_cluster;
+        let anew = format!(
+            "move to a new cluster: '{}', then '{}'",
+            run("backup FILE"),
+            script::on_cluster("NEW", "restore FILE")
+        );
+        let advice = match (self.has_quorum(), self.is_dynamic) {
+            (false, _) => anew,
+            (true, true) => format!("run '{}'", run("add")),
+            (true, false) => format!(
+                "run '{}', then '{}'. Or {anew}",
+                run("up --ledger-members dynamic"),
+                run("add")
+            ),
+        };
+        format!("To get new replicas, {advice}")
+    }
 }
 
-fn way_out() -> String {
-    format!(
-        "To get new founders, move to a new cluster: '{}', then '{}'",
-        script::on_this_cluster("backup FILE"),
-        script::on_cluster("NEW", "restore FILE")
-    )
+fn quorum_of(replicas: usize) -> usize {
+    Quorums::of(replicas, FaultBound::Quarter).map_or(1, Quorums::quorum)
+}
+
+/// The replicas according to the `bft status` of a node. Those of 0.2.0 do not tell.
+pub(super) fn members(ledger: &Value) -> Option<BTreeSet<u16>> {
+    ledger["members"].as_str()?.split(' ').map(|node| node.parse().ok()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of_four(able: &[u16], running: &[u16]) -> Founders {
+    fn of_four(able: &[u16], running: &[u16]) -> Replicas {
         let [able, running] = [able, running].map(|nodes| nodes.iter().copied().collect());
-        Founders { all: 4, quorum: 3, able, running }
+        Replicas { founders: 4, is_dynamic: false, all: (1..=4).collect(), able, running }
     }
 
     #[test]

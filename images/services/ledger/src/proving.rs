@@ -1,0 +1,128 @@
+//! Reads entries in small steps, to extend the Merkle tree and to make compact proofs. The tree grows slowly
+//! in the background, and at full speed while somebody waits.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, limits};
+use ledger::{Decision, Tree};
+use service::Effect;
+
+use crate::LedgerService;
+use crate::compact::{Draft, Entry};
+use crate::reading::NOT_HERE;
+use crate::storage::Purpose;
+
+const TICK: Duration = Duration::from_micros(100);
+const BACKGROUND_EVERY: Duration = Duration::from_secs(2);
+/// The pause while a block is being repaired.
+const RETRY_EVERY: Duration = Duration::from_millis(250);
+
+/// The tree, and the proofs that wait for their entries.
+#[derive(Debug, Default)]
+pub(crate) struct Prover {
+    pub(crate) tree: Tree,
+    /// The size of the tree that somebody waits for.
+    wanted: u64,
+    pub(crate) drafts: VecDeque<Draft>,
+    /// What was last read from the disk.
+    blocks: Vec<Decision>,
+    is_reading: bool,
+    due: Option<Instant>,
+}
+
+impl Prover {
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.due.filter(|_| !self.is_reading)
+    }
+
+    /// The ledger has more entries.
+    pub(crate) fn note_entries(&mut self, now: Instant) {
+        let at = if self.wanted > self.tree.size() { now } else { now + BACKGROUND_EVERY };
+        self.due = Instant::earliest([self.due, Some(at)]);
+    }
+
+    pub(crate) fn build_up_to(&mut self, size: u64, now: Instant) {
+        if size > self.wanted {
+            (self.wanted, self.due) = (size, Some(now));
+        }
+    }
+
+    pub(crate) fn begin(&mut self, draft: Draft, now: Instant) {
+        self.drafts.push_back(draft);
+        self.due = Some(now);
+    }
+
+    pub(crate) fn take_blocks(&mut self, blocks: Vec<Decision>) {
+        (self.blocks, self.is_reading) = (blocks, false);
+    }
+}
+
+impl LedgerService {
+    /// Takes the next step if it is due.
+    pub(crate) fn prove_on(&mut self, now: Instant) {
+        if self.replica.as_ref().and_then(|it| it.prover.due()).is_some_and(|due| due <= now) {
+            let due = self.prove_step(now).map(|pause| now + pause);
+            self.replica.iter_mut().for_each(|replica| replica.prover.due = due);
+        }
+    }
+
+    #[cold]
+    fn prove_step(&mut self, now: Instant) -> Option<Duration> {
+        let replica = self.replica.as_mut()?;
+        let (prover, length) = (&mut replica.prover, replica.ledger.length());
+        let next = prover.tree.size() + 1;
+        let is_urgent = next <= prover.wanted.min(length);
+        let is_stored = replica.history.records_for(next).is_some();
+        if !(prover.drafts.is_empty() || is_urgent && is_stored) {
+            return self.continue_draft();
+        } else if !is_stored {
+            prover.blocks = Vec::new();
+            return (next <= length).then_some(if is_urgent {
+                RETRY_EVERY
+            } else {
+                BACKGROUND_EVERY
+            });
+        }
+        let entries = self.entries_from(next)?;
+        let replica = self.replica.as_mut()?;
+        entries.iter().for_each(|entry| replica.prover.tree.push(entry.leaf()));
+        replica.certifier.wake(now);
+        Some(if is_urgent || entries.is_empty() { TICK } else { BACKGROUND_EVERY })
+    }
+
+    fn continue_draft(&mut self) -> Option<Duration> {
+        let next = self.replica.as_ref()?.prover.drafts.front()?.next();
+        let entries = next.and_then(|next| self.entries_from(next));
+        let prover = &mut self.replica.as_mut()?.prover;
+        if let Some(entries) = entries {
+            let draft = prover.drafts.front_mut()?;
+            entries.iter().for_each(|entry| draft.take(entry));
+        } else {
+            let draft = prover.drafts.pop_front()?;
+            self.outputs.push_back(Effect::Respond(
+                draft.id,
+                draft.finish(&prover.tree).unwrap_or(NOT_HERE),
+            ));
+        }
+        Some(TICK)
+    }
+
+    /// Some entries from this position on. There are none while the disk is read; `None` if it lacks them.
+    fn entries_from(&mut self, first: u64) -> Option<Vec<Entry>> {
+        let (replica, mut entries, mut bytes) = (self.replica.as_mut()?, Vec::new(), 0);
+        while entries.len() < limits::LEDGER_REQUEST_MAX_ENTRIES / 2
+            && bytes < limits::LEDGER_ENTRY_MAX_BYTES
+            && let Some(more) =
+                replica.history.entries(first + entries.len() as u64, &replica.prover.blocks)
+        {
+            bytes += more.iter().map(|entry| entry.content.len()).sum::<usize>();
+            entries.extend(more.into_iter().filter(|entry| entry.position >= first));
+        }
+        if entries.is_empty() {
+            let records = replica.history.records_for(first)?;
+            self.replica.as_mut()?.prover.is_reading = self.read_entries(records, Purpose::Proof);
+        }
+        Some(entries)
+    }
+}
