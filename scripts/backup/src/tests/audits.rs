@@ -355,7 +355,7 @@ fn other_keys_prove_nothing() {
     let others = (2..=5).map(|one| (id(u16::from(one)), key(one).verifying_key())).collect();
     let keyring = Keyring::new(CLUSTER, Identity::EPOCH, others).unwrap();
     let audit = image.audit_by(&Keys { cluster: CLUSTER, keyring });
-    is_refused(&audit, "does not verify");
+    assert_eq!((audit.flaw.unwrap().block, audit.chain), (Some(Sequence(1)), Verified::default()));
 }
 
 #[test]
