@@ -12,8 +12,8 @@ use block::SECTOR_BYTES;
 use serde::{Deserialize, Serialize};
 use store::anatomy::Anatomy;
 
-use super::disks;
 use super::state::{self, Description};
+use super::{disks, machine};
 
 /// See [`store::anatomy::Age`]; an older copy compares as less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -42,11 +42,25 @@ pub fn record(description: &Description, node: u16) {
 /// # Errors
 /// If the disk cannot be read, or the record cannot be written.
 pub fn record_usable(description: &Description, node: u16) -> anyhow::Result<()> {
-    let (file, disk) = (file(node), File::open(disks::path(description, node))?);
-    let Some(age) = age_of(&disk).filter(|age| Some(*age) > load(&file)) else { return Ok(()) };
+    let disk = File::open(disks::path(description, node))?;
     // The record must not be ahead of the disk after a power failure of the host.
-    disk.sync_data()?;
-    state::write(&file, &age)
+    advance(&machine::node_folder(node), &file(node), || age_of(&disk), || disk.sync_data())
+}
+
+/// Commands and the supervisor take turns by locking `folder`. Otherwise the one whose `flush` takes longer
+/// could overwrite a later record, or bring back a removed one.
+fn advance(
+    folder: &Path,
+    file: &Path,
+    age: impl FnOnce() -> Option<Age>,
+    flush: impl FnOnce() -> std::io::Result<()>,
+) -> anyhow::Result<()> {
+    let turn = File::open(folder)?;
+    turn.lock()?;
+    let recorded = load(file);
+    let Some(age) = age().filter(|age| Some(*age) > recorded) else { return Ok(()) };
+    flush()?;
+    state::write(file, &age)
 }
 
 /// The age of a node's disk and the recorded one, if the disk is older.
@@ -85,4 +99,27 @@ fn read(disk: &File) -> Option<(store::anatomy::Age, Vec<u8>)> {
         bytes
     };
     Anatomy::new(disk.metadata().ok()?.len() / SECTOR_BYTES as u64).ok()?.age(&sector)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_slow_flush_does_not_set_the_record_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let (folder, file) = (folder.path(), &folder.path().join("starts"));
+        let age = |starts| Some(Age { starts, writes: 0 });
+        std::thread::scope(|scope| {
+            let overtaken = || {
+                scope.spawn(|| advance(folder, file, || age(2), || Ok(())).unwrap());
+                std::thread::sleep(Duration::from_millis(100));
+                Ok(())
+            };
+            advance(folder, file, || age(1), overtaken).unwrap();
+        });
+        assert_eq!(load(file), age(2));
+    }
 }
