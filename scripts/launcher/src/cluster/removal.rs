@@ -228,6 +228,8 @@ pub(super) fn take_back(
     description: &mut Description,
     node: u16,
 ) -> anyhow::Result<()> {
+    // Ctrl-C is a common reason, and would also end the requests to the members.
+    interrupt::forget();
     launch::kill_nodes([node].into_iter())?;
     let asked = find_member(&status::of(description), node);
     if asked.and_then(|asked| leave(asked, node, Guard::On, false)).is_ok() {

@@ -147,6 +147,9 @@ pub fn add_interrupted(world: &mut World) -> Result<()> {
         let votes = known.contains(&(u64::from(number), "voter".into()));
         let learns = known.contains(&(u64::from(number), "learner".into()));
         ensure!(runs == is_in && votes == is_in && !learns, "{number}: {runs}, {known:?}");
+        let status = cluster.status()?;
+        let mut listed = status["nodes"].as_array().context("no nodes")?.iter();
+        ensure!(listed.any(|node| node["id"] == number) == is_in, "{number} is left: {status}");
     }
     cluster.run(&["add"])?;
     let last = cluster.machines()?.last().context("no machine")?.0;
