@@ -49,7 +49,7 @@ class Group(NamedTuple):
 def group_of(keys: Json, changes: Json | None, epoch: int) -> Group:
     """Follows the changes of the replicas from the founders up to this epoch."""
     steps = [keys, *(changes["changes"] if changes else [])]
-    require(0 <= epoch < len(steps), f"it is of epoch {epoch}, which takes GET /v1/ledger/members")
+    require(0 <= epoch < len(steps), f"it is of epoch {epoch}: get /v1/ledger/members after the proof")
     group = Group(b"", {})
     for number, step in enumerate(steps[: epoch + 1]):
         members = dict(sorted((int(node), bytes.fromhex(key)) for node, key in step["members"].items()))
