@@ -11,6 +11,9 @@ use super::status::NodeStatus;
 use super::{client, disks};
 use crate::script;
 
+/// `status` warns of a ledger that is so full, as the logs of the nodes do.
+const WARNING_PERCENT: u64 = 75;
+
 /// The replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Replicas {
@@ -21,6 +24,8 @@ pub(super) struct Replicas {
     able: BTreeSet<u16>,
     /// Those of them that are running.
     pub(super) running: BTreeSet<u16>,
+    /// How full the ledger is on the fullest of their disks, if any of them tells.
+    used_percent: Option<u64>,
 }
 
 /// What the nodes have to be told about the ledger when one of them is removed.
@@ -37,6 +42,7 @@ impl Replicas {
     pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Replicas> {
         description.has_keys.then_some(())?;
         let (mut able, mut running, mut latest) = (BTreeSet::new(), BTreeSet::new(), None);
+        let mut used_percent = None;
         for status in nodes.iter().filter(|it| description.has_key(it.node) && !it.health.is_out())
         {
             let node = status.node;
@@ -44,6 +50,7 @@ impl Replicas {
             let ask = |_| client::page(description.http_port(node), "/v1/ledger").ok();
             let ledger = status.raft.as_ref().and_then(ask).unwrap_or_default();
             latest = latest.max(ledger["number"].as_u64().zip(members(&ledger)));
+            used_percent = used_percent.max(used_percent_of(&ledger));
             if ledger["state"] != "off" && !problem.is_some_and(|problem| problem.is_lost()) {
                 able.insert(node);
                 running.extend((status.state == "running").then_some(node));
@@ -51,7 +58,8 @@ impl Replicas {
         }
         let all = latest.map_or_else(|| description.replicas(), |(_, members)| members);
         let (founders, is_dynamic) = (description.founders, description.has_dynamic_ledger());
-        Some(Replicas { founders, is_dynamic, able: &able & &all, running: &running & &all, all })
+        let (able, running) = (&able & &all, &running & &all);
+        Some(Replicas { founders, is_dynamic, all, able, running, used_percent })
     }
 
     pub(super) fn quorum(&self) -> usize {
@@ -144,6 +152,16 @@ impl Replicas {
         self.problem().or_else(|| is_tight.then(tight))
     }
 
+    /// A warning if the ledger is running out of space on disks of this size.
+    pub(super) fn shortage(&self, disk_mib: u32) -> Option<String> {
+        let percent = self.used_percent.filter(|percent| *percent >= WARNING_PERCENT)?;
+        Some(format!(
+            "the ledger is {percent} % full; to enlarge it, run '{}', then '{}'",
+            script::on_this_cluster("down"),
+            script::on_this_cluster(&format!("up --disk-size {}", 2 * u64::from(disk_mib)))
+        ))
+    }
+
     /// For `status --json`.
     pub(super) fn to_json(&self) -> Value {
         json!({
@@ -155,6 +173,7 @@ impl Replicas {
             "running": self.running,
             "has_quorum": self.running.len() >= self.quorum(),
             "problem": self.problem(),
+            "used_percent": self.used_percent,
         })
     }
 
@@ -187,13 +206,33 @@ pub(super) fn members(ledger: &Value) -> Option<BTreeSet<u16>> {
     ledger["members"].as_str()?.split(' ').map(|node| node.parse().ok()).collect()
 }
 
+/// How full the ledger is according to the `bft status` of a node. Those of 0.2.0 do not tell.
+fn used_percent_of(ledger: &Value) -> Option<u64> {
+    let (used, free) = (ledger["disk_bytes_used"].as_u64()?, ledger["disk_bytes_free"].as_u64()?);
+    used.checked_mul(100)?.checked_div(used.checked_add(free)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn of_four(able: &[u16], running: &[u16]) -> Replicas {
         let [able, running] = [able, running].map(|nodes| nodes.iter().copied().collect());
-        Replicas { founders: 4, is_dynamic: false, all: (1..=4).collect(), able, running }
+        let all = (1..=4).collect();
+        Replicas { founders: 4, is_dynamic: false, all, able, running, used_percent: None }
+    }
+
+    #[test]
+    fn a_ledger_that_runs_out_of_space_is_reported() {
+        let shortage = |used: u64, free: Option<u64>| {
+            let ledger = json!({ "disk_bytes_used": used, "disk_bytes_free": free });
+            Replicas { used_percent: used_percent_of(&ledger), ..of_four(&[], &[]) }.shortage(16)
+        };
+        assert!(shortage(75, Some(25)).unwrap().contains("is 75 % full"));
+        assert!(shortage(9, Some(0)).unwrap().contains("up --disk-size 32'"));
+        for (used, free) in [(74, Some(26)), (0, Some(0)), (u64::MAX, Some(1)), (99, None)] {
+            assert_eq!(shortage(used, free), None);
+        }
     }
 
     #[test]

@@ -87,6 +87,8 @@ pub fn grown(world: &mut World) -> Result<()> {
             }
         };
         ensure!(refusal.contains("is full") && length >= before * 19 / 10, "{refusal} at {length}");
+        let status = cluster.run(&["status"])?;
+        ensure!(status.contains("the ledger is 100 % full"), "{status}");
         wait::until("a backup has all", TIMEOUT, || {
             Ok(cluster.json(2, "/v1/ledger")?["stored"] == format!("1-{length}"))
         })?;
