@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::{TIMEOUT, resp, wait};
+use serde_json::Value;
 
 use super::World;
 use super::audit::{tamper, verdict};
@@ -13,15 +14,13 @@ const ENTRIES: u64 = 120;
 pub fn damaged(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--nodes", "4", "--disk-size", "16"])?;
     (1..=ENTRIES).try_for_each(|at| cluster.append(1, &format!("entry {at}")).map(drop))?;
-    let are_complete = || {
-        let is_complete = |node| {
-            let status = cluster.json(node, "/v1/ledger")?;
-            Ok(status["stored"] == format!("1-{ENTRIES}") && status["damaged_records"] == 0)
-        };
-        NODES
-            .into_iter()
-            .try_for_each(|node| wait::until("a disk is complete", TIMEOUT, || is_complete(node)))
+    let wait_for = |field: &str, value: Value| {
+        NODES.into_iter().try_for_each(|node| {
+            let has_it = || Ok(cluster.json(node, "/v1/ledger")?[field] == value);
+            wait::until(&format!("node {node} has {field} {value}"), TIMEOUT, has_it)
+        })
     };
+    let are_complete = || wait_for("stored", format!("1-{ENTRIES}").into());
     are_complete()?;
     cluster.control_each("kill", &NODES)?;
     for (node, record) in [(1, 5), (2, 17), (3, 29)] {
@@ -30,6 +29,7 @@ pub fn damaged(world: &mut World) -> Result<()> {
     }
     cluster.control_each("start", &NODES)?;
     are_complete()?;
+    wait_for("damaged_records", 0.into())?;
     for node in NODES {
         let mut connection = cluster.redis(node)?;
         for at in 1..=ENTRIES {
