@@ -9,7 +9,7 @@ use net::http::Decompressor;
 use serde_json::Value;
 use tar::EntryType;
 
-use crate::{Artifact, list, shown};
+use crate::{Artifact, Start, list, shown};
 
 const ADVICE: &str = "nodes only run WebAssembly images that are built FROM scratch";
 
@@ -79,20 +79,26 @@ impl Tree {
     /// If there is none.
     pub fn into_artifact(mut self, settings: &Value) -> anyhow::Result<Artifact> {
         let texts = |key: &str| list(&settings[key]).iter().filter_map(Value::as_str);
-        let mut command = texts("Entrypoint").chain(texts("Cmd"));
+        let (mut entry_point, mut command) = (texts("Entrypoint"), texts("Cmd"));
         let is_program = |it: &Option<Vec<u8>>| it.iter().any(|it| it.starts_with(b"\0asm"));
         let programs = Vec::from_iter(self.entries.iter().filter(|(_, it)| is_program(it)));
         let directory = settings["WorkingDir"].as_str().unwrap_or_default();
-        let path = match (command.next(), &programs[..]) {
+        let path = match (entry_point.next().or_else(|| command.next()), &programs[..]) {
             (Some(path), _) if path.starts_with('/') => normal(path)?,
             (_, [(path, _)]) => path.to_string(),
             (path, _) => normal(&format!("{directory}/{}", path.unwrap_or_default()))?,
         };
         let program = self.entries.remove(&path).filter(is_program).flatten();
+        let variables =
+            texts("Env").filter_map(|it| it.split_once('=')).filter(|it| it.0 != "PATH");
         Ok(Artifact {
             program: program.with_context(|| format!("its entry point is no program; {ADVICE}"))?,
             files: self.entries,
-            has_settings: command.chain(texts("Env")).any(|it| !it.starts_with("PATH=")),
+            start: Start {
+                fixed_arguments: entry_point.map(String::from).collect(),
+                default_arguments: command.map(String::from).collect(),
+                environment: variables.map(|(name, value)| (name.into(), value.into())).collect(),
+            },
         })
     }
 }

@@ -13,6 +13,7 @@ mod registry;
 mod tests;
 mod transport;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, bail};
@@ -37,8 +38,19 @@ pub struct Artifact {
     pub program: Vec<u8>,
     /// The other files of a container image.
     pub files: Entries,
-    /// Whether the image comes with arguments or environment variables.
-    pub has_settings: bool,
+    /// How a container image wants its program to be started.
+    pub start: Start,
+}
+
+/// The arguments and the environment of a container image.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Start {
+    /// What follows the program in `ENTRYPOINT`.
+    pub fixed_arguments: Vec<String>,
+    /// What follows those unless the user has arguments: `CMD`, without the program.
+    pub default_arguments: Vec<String>,
+    /// `ENV`, without the `PATH` that builders add to every image.
+    pub environment: BTreeMap<String, String>,
 }
 
 /// Pulls a program, and verifies all digests. `config` is Docker's file with credentials, which need not

@@ -180,9 +180,19 @@ fn the_layers_of_an_image_are_stacked() {
         let config = server.add("", json!({ "config": settings }).to_string());
         server.tag(json!({ "config": config, "layers": [server.add(TAR, &lower), server.add(TAR, &upper)] }));
     };
-    tag(json!({ "Entrypoint": ["a.wasm"], "Cmd": ["-v"] }));
+    tag(
+        json!({ "Entrypoint": ["a.wasm", "x"], "Cmd": ["-v"], "Env": ["PATH=/bin", "A=b=c", "D"] }),
+    );
+    let start = Start {
+        fixed_arguments: vec!["x".into()],
+        default_arguments: vec!["-v".into()],
+        environment: [("A".into(), "b=c".into())].into(),
+    };
     let files = [("bb".into(), Some(b"2".into())), ("d/f".into(), Some(PROGRAM.into()))].into();
-    assert_eq!(server.pull(), Ok(Artifact { program: PROGRAM.into(), files, has_settings: true }));
+    assert_eq!(server.pull(), Ok(Artifact { program: PROGRAM.into(), files, start }));
+    tag(json!({ "Cmd": ["/a.wasm", "-v"] }));
+    let start = Start { default_arguments: vec!["-v".into()], ..Start::default() };
+    assert_eq!(server.pull().unwrap().start, start);
     tag(json!({ "Cmd": ["/bb"] }));
     server.assert_fails("FROM scratch");
     assert!(Tree::default().add_layer(&layer(&[("../a", b"")])).is_err());

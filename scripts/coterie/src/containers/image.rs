@@ -9,7 +9,7 @@ use base::limits::{BLOB_MAX_BYTES, WASI_IMAGE_FILES_MAX, WASI_PATH_MAX_BYTES};
 use crypto::Digest;
 use launcher::cluster::api::{Answer, Nodes};
 use launcher::cluster::launch::Progress;
-use oci::{Artifact, Entries, Reference};
+use oci::{Artifact, Entries, Reference, Start};
 
 use super::catalog;
 use crate::installation::core_module;
@@ -28,6 +28,8 @@ pub(super) struct Image {
     pub(super) digest: Digest,
     /// What it was made of, for errors.
     pub(super) label: String,
+    /// From its registry. Nodes do not store it.
+    pub(super) start: Start,
 }
 
 /// The entries of a directory and all below it.
@@ -49,11 +51,12 @@ impl Image {
         let (mut label, found) = match origin {
             Origin::File(path) => (
                 path.display().to_string(),
-                read(path, BLOB_MAX_BYTES).map(|it| (it, Entries::new())),
+                read(path, BLOB_MAX_BYTES)
+                    .map(|program| Artifact { program, ..Artifact::default() }),
             ),
             Origin::Registry(it, config) => (it.to_string(), pull(it, config.as_deref())),
         };
-        let (program, entries) = found.context(label.clone())?;
+        let Artifact { program, files: entries, start } = found.context(label.clone())?;
         let mut bytes = core_module(program).context(label.clone())?;
         let mut tree = Tree { entries, room: BLOB_MAX_BYTES.saturating_sub(bytes.len()) };
         if let Some(root) = files {
@@ -64,7 +67,7 @@ impl Image {
             let entries = tree.entries.iter().map(|(path, it)| (&**path, it.as_deref()));
             wasi::append_files(&mut bytes, &Vec::from_iter(entries)).context(label.clone())?;
         }
-        Ok(Image { digest: Digest::of(&bytes), bytes, label })
+        Ok(Image { digest: Digest::of(&bytes), bytes, label, start })
     }
 
     /// Checks it as a node with enough memory would. Returns the size of its translation.
@@ -103,17 +106,13 @@ impl Image {
     }
 }
 
-fn pull(reference: &Reference, config: Option<&Path>) -> anyhow::Result<(Vec<u8>, Entries)> {
+fn pull(reference: &Reference, config: Option<&Path>) -> anyhow::Result<Artifact> {
     eprintln!("pulling {reference}");
     let mut progress = Progress::new();
     let show = &mut |count, size| {
         progress.show(&format!("{}% of {} KiB", 10 * catalog::tenths(count, size), size >> 10));
     };
-    let Artifact { program, files, has_settings } = oci::pull(reference, config, show)?;
-    if has_settings {
-        eprintln!("warning: the arguments and the environment of {reference} are not used");
-    }
-    Ok((program, files))
+    oci::pull(reference, config, show)
 }
 
 /// Reads no more than fits, whatever size the file claims to have.

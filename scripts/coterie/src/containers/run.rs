@@ -121,7 +121,7 @@ impl Target {
         self.conclude(Rollout::new(name, &wanted.template, &answer), report)
     }
 
-    /// Fills in the digest and the default resources. Returns the image if the cluster lacks it.
+    /// Fills in the digest and what follows from the image. Returns the image if the cluster lacks it.
     fn resolve(
         &mut self,
         run: &Run,
@@ -129,11 +129,11 @@ impl Target {
         wanted: &mut Specification,
     ) -> anyhow::Result<Option<Image>> {
         let catalog = Catalog::fetch(&self.description, &mut self.nodes)?;
-        let resources = &mut wanted.template.resources;
         match source {
             Source::New(origin) => {
                 let image = Image::build(origin, run.files.as_deref())?;
-                needs::derive(resources, run.given(), &mut |at| {
+                settings::inherit(wanted, &image.start)?;
+                needs::derive(&mut wanted.template.resources, run.given(), &mut |at| {
                     Ok(needs::header_at(&image.bytes, at))
                 })?;
                 let (name, digest) = (Some(self.name.clone()), image.digest);
@@ -147,6 +147,7 @@ impl Target {
                         script::on_this_cluster("images")
                     )
                 })?;
+                let resources = &mut wanted.template.resources;
                 needs::derive(resources, run.given(), &mut |at| entry.header_at(at))?;
                 wanted.image = catalog::pinned(image, entry.digest);
                 Ok(None)

@@ -1,5 +1,6 @@
 //! The settings of a container as JSON: their shortest form, and the difference between two.
 
+use anyhow::Context;
 use launcher::cluster::api::{Answer, Nodes};
 use sched::spec::Specification;
 use serde_json::{Value, json};
@@ -19,6 +20,18 @@ pub(super) fn fetch(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<Spec
 
 pub(super) fn parse(document: &Value) -> Result<Specification, sched::spec::SpecError> {
     Specification::parse(document.to_string().as_bytes())
+}
+
+/// Adds the arguments and the environment of an image, in the way of `docker run`.
+pub(super) fn inherit(container: &mut Specification, start: &oci::Start) -> anyhow::Result<()> {
+    let template = &mut container.template;
+    let own =
+        if template.arguments.is_empty() { &start.default_arguments } else { &template.arguments };
+    template.arguments = [&start.fixed_arguments[..], own].concat();
+    let mut environment = start.environment.clone();
+    environment.extend(template.environment.drain(..));
+    template.environment = environment.into_iter().collect();
+    container.validate().context("with the arguments and the environment of its image")
 }
 
 /// Without the defaults, so that it also suits nodes that do not know the latest settings. Memory and CPU
@@ -80,6 +93,29 @@ mod tests {
             document["resources"] = json!({ "cpu_millis": 50, "memory_bytes": 1 << 20 });
             assert_eq!(shortest(&parse(&document).unwrap()), document);
         }
+    }
+
+    #[test]
+    fn own_settings_come_before_those_of_the_image() {
+        let start = oci::Start {
+            fixed_arguments: vec!["app.py".into()],
+            default_arguments: vec!["--help".into()],
+            environment: ["A", "C"].map(|name| (name.into(), "image".into())).into(),
+        };
+        let inherited = |own: Value| {
+            let mut container = parse(&own).unwrap();
+            inherit(&mut container, &start).map(|()| container.to_json())
+        };
+        assert_eq!(
+            inherited(json!({ "image": "a" })).unwrap()["arguments"],
+            json!(["app.py", "--help"])
+        );
+        let own = json!({ "image": "a", "arguments": ["x"], "environment": { "A": "", "B": "b" } });
+        let both = inherited(own).unwrap();
+        assert_eq!(both["arguments"], json!(["app.py", "x"]));
+        assert_eq!(both["environment"], json!({ "A": "", "B": "b", "C": "image" }));
+        let most = json!({ "image": "a", "arguments": vec!["x"; base::limits::SCHED_LIST_MAX] });
+        assert!(inherited(most).unwrap_err().to_string().contains("of its image"));
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub(crate) struct Plan<'a> {
     pub(super) images: BTreeMap<&'a Name, Image>,
     pub(super) groups: BTreeMap<&'a Name, &'a Group>,
     pub(super) containers: BTreeMap<&'a Name, Specification>,
+    /// What the images of the file pass on to their containers.
+    starts: BTreeMap<&'a Name, oci::Start>,
     /// Kinds and names, with users before what they use.
     pub(super) deletions: Vec<(&'static str, Name)>,
 }
@@ -37,9 +39,18 @@ impl<'a> Plan<'a> {
         cluster: Inventory,
         prunes: bool,
     ) -> anyhow::Result<Plan<'a>> {
-        let (changes, images, groups, containers, deletions) = Default::default();
-        let mut plan =
-            Plan { document, file, cluster, changes, images, groups, containers, deletions };
+        let (changes, images, groups, containers, starts, deletions) = Default::default();
+        let mut plan = Plan {
+            document,
+            file,
+            cluster,
+            changes,
+            images,
+            groups,
+            containers,
+            starts,
+            deletions,
+        };
         if prunes {
             plan.find_deletions();
         }
@@ -153,7 +164,8 @@ impl<'a> Plan<'a> {
                 let entry = catalog.find(&ImageReference::Pinned { name: None, digest });
                 let entry =
                     entry.context("the cluster has no image with this digest; add file or oci")?;
-                Image { bytes: entry.download()?, digest, label: format!("sha256:{digest}") }
+                let (label, start) = (format!("sha256:{digest}"), oci::Start::default());
+                Image { bytes: entry.download()?, digest, label, start }
             }
             Recipe::Build { ref origin, ref files, digest } => {
                 let image = Image::build(origin, files.as_deref())?;
@@ -167,6 +179,7 @@ impl<'a> Plan<'a> {
         };
         let new = image_table(image.digest);
         self.changes.extend(Change::between("image", name.as_str(), old.map(image_table), &new));
+        self.starts.insert(name, image.start.clone());
         if !catalog.has(name, image.digest) {
             self.images.insert(name, image);
         }
@@ -193,6 +206,11 @@ impl<'a> Plan<'a> {
     }
 
     fn add_container(&mut self, name: &'a Name, mut new: Specification) -> anyhow::Result<()> {
+        if let ImageReference::Named { name } = &new.image
+            && let Some(start) = self.starts.get(name)
+        {
+            settings::inherit(&mut new, start)?;
+        }
         let has = |field| self.document.has(&["containers", name.as_str(), "resources", field]);
         let given = Given { memory: has("memory_bytes"), cpu: has("cpu_millis") };
         let (resources, entry) =

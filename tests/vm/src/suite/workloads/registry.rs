@@ -50,6 +50,13 @@ pub fn is_pulled(world: &mut World) -> Result<()> {
     for name in ["web", "pinned", "layered"] {
         expect_answer(cluster, name, "/count", "1")?;
     }
+    expect_answer(cluster, "layered", "/", "image")?;
+    let images = json!({ "filed": { "oci": format!("{}/shop/web:2", registry.address) } });
+    let file = json!({ "images": images, "containers": { "filed": { "image": "filed" } } });
+    let mut apply = cluster.command(&["apply"]);
+    apply.arg(registry.write("application.json", &file)?);
+    program::run(apply.env("DOCKER_CONFIG", &registry.folder).env("no_proxy", "*"))?;
+    expect_answer(cluster, "filed", "/", "image")?;
 
     refuses(":3", "manifest unknown")?;
     registry.damage(WORKER.as_ref())?;
@@ -96,7 +103,7 @@ impl Registry {
         let archive = self.folder.join("layer.tar.gz");
         program::run(Command::new("tar").arg("-czf").arg(&archive).arg(WORKER))?;
         let layer = self.push_blob(&archive, "application/vnd.oci.image.layer.v1.tar+gzip")?;
-        let start = json!({ "Entrypoint": [format!("/{WORKER}")] });
+        let start = json!({ "Entrypoint": [format!("/{WORKER}")], "Env": ["VERSION=image"] });
         let config = json!({ "architecture": "wasm", "os": "wasip1", "config": start });
         self.push_manifest(tag, "application/vnd.oci.image.config.v1+json", &config, &layer)
     }
