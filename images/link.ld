@@ -11,8 +11,19 @@ SECTIONS {
   .note.Xen : { KEEP(*(.note.Xen)) } :image :note
   .note : { *(.note.hermit*) *(.note.*) } :image
   .boot : { KEEP(*(.boot)) } :image
+  /* QEMU's translator looks up every jump that leaves its page. A few handlers of the interpreter that
+     crossed one made a numeric program a tenth slower, so each kind is aligned to its usual size. */
+  .text.calls : SUBALIGN(512) {
+    *(.text.*4wasm11interpreter*Call*7Handler3run* .text.*4wasm11interpreter*7Handler3run*Call*)
+    *(.text.*4wasm11interpreter*Return*7Handler3run*)
+  } :image
+  .text.operations : SUBALIGN(128) {
+    *(.text.*4wasm11interpreter7numeric*7Handler3run*8Dispatch*)
+    *(.text.*4wasm11interpreter6access*7Handler3run*8Dispatch*)
+  } :image
+  .text.handlers : SUBALIGN(256) { *(.text.*4wasm11interpreter*7Handler3run*) } :image
   .text : {
-    /* QEMU's translator looks up every jump that leaves its page, so these busy functions start a page. */
+    /* For the same reason, these busy functions start a page. */
     . = ALIGN(4096);
     *(.text.coterie_mem .text.*GlobalAlloc5alloc .text.*___rust_dealloc .text.*___rust_realloc)
     *(.text.*4Heap10reallocate .text.*11RawVecInner11finish_growB7_ .text.*5http14head9find_line)
@@ -29,9 +40,6 @@ SECTIONS {
     . = ALIGN(4096);
     *(.text.*5Cells10value_part .text.*5Cells11append_copy .text.*5Cells6append .text.*5Cells4take)
     *(.text.*5Cells7release .text.*5cells*6Pieces*8Iterator4next)
-    /* Otherwise every change elsewhere moves other handlers of the interpreter across a page boundary. */
-    . = ALIGN(4096);
-    *(.text.*4wasm11interpreter*7Handler3run*)
     *(.text .text.*)
   } :image
   .rodata : { *(.rodata .rodata.*) } :image

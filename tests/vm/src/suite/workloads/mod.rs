@@ -4,6 +4,7 @@ pub mod files;
 pub mod isolation;
 pub mod jobs;
 pub mod languages;
+pub mod layout;
 pub mod registry;
 pub mod spreading;
 pub mod updates;
