@@ -12,34 +12,29 @@
 //! {"op":"link","from":"1","to":"2","loss_per_mille":50,"delay_ms":20,"jitter_ms":5,"duplicate_per_mille":10,
 //!  "one_way":false}
 //! {"op":"heal"}
-//! {"op":"capture","port":"1","file":"/tmp/1.pcap"}  {"op":"capture_stop","port":"1"}
+//! {"op":"capture","port":"1","file":"/tmp/1.pcap"}  a file or a named pipe
+//! {"op":"capture_stop","port":"1"}                  {"ok":true,"capture":{"written":…,"dropped":…,"ended":…}}
 //! {"op":"shutdown"}
 //! ```
 //!
 //! A command that fails changes nothing and is answered with `{"ok":false,"error":"…"}`.
 
-mod connection;
+mod captures;
+mod server;
 
-use std::collections::BTreeMap;
-use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use vmm_sys_util::epoll::{ControlOperation, Epoll, EpollEvent, EventSet};
 
-use connection::Connection;
+pub use server::{ControlSocket, Job};
 
+use crate::capture::{Capture, Report};
 use crate::fabric::LinkFault;
-use crate::port::{self, PortKind};
+use crate::port::{Port, PortKind};
+use crate::statistics::Statistics;
 use crate::switch::{PortConfig, Switch};
-
-/// How many clients may be connected at once.
-const CONNECTIONS_MAX: usize = 64;
 
 /// A command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -128,8 +123,26 @@ pub enum Request {
     Shutdown,
 }
 
+/// A way to work on a switch, from its own thread or from another.
+pub trait Access {
+    /// Runs a job in the forwarding thread. No frames pass meanwhile, so it must not block.
+    ///
+    /// # Errors
+    /// If the job fails, or the switch has ended.
+    fn with<R: Send + 'static>(
+        &mut self,
+        job: impl FnOnce(&mut Switch) -> anyhow::Result<R> + Send + 'static,
+    ) -> anyhow::Result<R>;
+}
+
+impl Access for Switch {
+    fn with<R>(&mut self, job: impl FnOnce(&mut Switch) -> anyhow::Result<R>) -> anyhow::Result<R> {
+        job(self)
+    }
+}
+
 /// Executes a command, given as text.
-pub fn execute(line: &str, switch: &mut Switch) -> Value {
+pub fn execute(line: &str, switch: &mut impl Access) -> Value {
     let request = serde_json::from_str(line).map_err(anyhow::Error::from);
     match request.and_then(|request: Request| perform(request, switch)) {
         Ok(reply) => reply,
@@ -137,10 +150,23 @@ pub fn execute(line: &str, switch: &mut Switch) -> Value {
     }
 }
 
-fn perform(request: Request, switch: &mut Switch) -> anyhow::Result<Value> {
+fn perform(request: Request, switch: &mut impl Access) -> anyhow::Result<Value> {
     match request {
-        Request::Ports => return Ok(ports(switch)),
-        Request::Macs => return Ok(macs(switch)),
+        Request::Ports => return ports(switch),
+        Request::Macs => return macs(switch),
+        Request::Capture { port, file } => captures::start(&port, &file, switch)?,
+        Request::CaptureStop { port } => {
+            return Ok(json!({ "ok": true, "capture": captures::stop(&port, switch)? }));
+        }
+        request => switch.with(|switch| configure(request, switch))?,
+    }
+    Ok(json!({ "ok": true }))
+}
+
+/// Executes the commands that only change the switch's state.
+fn configure(request: Request, switch: &mut Switch) -> anyhow::Result<()> {
+    match request {
+        Request::Ports | Request::Macs | Request::Capture { .. } | Request::CaptureStop { .. } => {}
         Request::AddPort { name, kind, path, mac } => {
             let kind = parse_kind(&kind)?;
             let station = mac.map(|mac| mac.parse()).transpose()?;
@@ -180,11 +206,9 @@ fn perform(request: Request, switch: &mut Switch) -> anyhow::Result<Value> {
             }
         }
         Request::Heal => switch.faults_mut().heal(),
-        Request::Capture { port, file } => switch.capture(&port, Some(&file))?,
-        Request::CaptureStop { port } => switch.capture(&port, None)?,
         Request::Shutdown => switch.stop(),
     }
-    Ok(json!({ "ok": true }))
+    Ok(())
 }
 
 /// The kind of port of that name.
@@ -211,101 +235,54 @@ fn partition(groups: &[Vec<String>], switch: &mut Switch) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn ports(switch: &Switch) -> Value {
-    let port = |port: &port::Port| {
-        json!({
-            "name": port.name,
-            "kind": port.kind.name(),
-            "mac": port.station.map(|station| station.to_string()),
-            "plugged": port.is_plugged(),
-            "exempt": switch.is_exempt(&port.name),
-            "last_fault": port.last_fault,
-            "captured_frames": port.capture.as_ref().map(crate::capture::Capture::frames),
-            "statistics": port.statistics,
-        })
-    };
-    let (waits, naps) = switch.rests();
-    let ports: Vec<_> = switch.ports().map(port).collect();
-    json!({ "ok": true, "waits": waits, "naps": naps, "ports": ports })
+/// A port in the answer to [`Request::Ports`].
+#[derive(Serialize)]
+struct PortView {
+    name: String,
+    kind: &'static str,
+    mac: Option<String>,
+    plugged: bool,
+    exempt: bool,
+    last_fault: Option<String>,
+    captured_frames: Option<u64>,
+    capture: Option<Report>,
+    statistics: Statistics,
 }
 
-fn macs(switch: &Switch) -> Value {
-    let address = |(mac, port, heard): (String, &str, Duration)| {
+fn view(port: &Port, exempt: bool) -> PortView {
+    let capture = port.capture.as_ref().map(Capture::report);
+    let running = capture.as_ref().filter(|report| report.ended.is_none());
+    PortView {
+        name: port.name.clone(),
+        kind: port.kind.name(),
+        mac: port.station.map(|station| station.to_string()),
+        plugged: port.is_plugged(),
+        exempt,
+        last_fault: port.last_fault.clone(),
+        captured_frames: running.map(|report| report.written + report.waiting),
+        capture,
+        statistics: port.statistics,
+    }
+}
+
+fn ports(switch: &mut impl Access) -> anyhow::Result<Value> {
+    let ((waits, naps), ports) = switch.with(|switch| {
+        let ports = switch.ports().map(|port| view(port, switch.is_exempt(&port.name)));
+        Ok((switch.rests(), ports.collect::<Vec<_>>()))
+    })?;
+    Ok(json!({ "ok": true, "waits": waits, "naps": naps, "ports": ports }))
+}
+
+fn macs(switch: &mut impl Access) -> anyhow::Result<Value> {
+    let addresses = switch.with(|switch| {
+        Ok(switch
+            .addresses()
+            .map(|(mac, port, heard)| (mac, port.to_owned(), heard))
+            .collect::<Vec<_>>())
+    })?;
+    let address = |(mac, port, heard): (String, String, Duration)| {
         let heard = u64::try_from(heard.as_millis()).unwrap_or(u64::MAX);
         json!({ "mac": mac, "port": port, "heard_ms_ago": heard })
     };
-    json!({ "ok": true, "macs": switch.addresses().map(address).collect::<Vec<_>>() })
-}
-
-/// The socket on which commands come in.
-#[derive(Debug)]
-pub struct ControlSocket {
-    epoll: Arc<Epoll>,
-    owner: u64,
-    path: PathBuf,
-    listener: UnixListener,
-    connections: BTreeMap<u64, Connection>,
-    next: u64,
-}
-
-impl ControlSocket {
-    /// The listener's number. Connections have higher ones.
-    const LISTENER: u64 = 0;
-
-    /// Listens. Events are reported with `owner` in their data.
-    ///
-    /// # Errors
-    /// If another switch is listening there, or the socket cannot be created.
-    pub fn open(path: &Path, epoll: Arc<Epoll>, owner: u64) -> anyhow::Result<ControlSocket> {
-        anyhow::ensure!(
-            UnixStream::connect(path).is_err(),
-            "another switch is already listening on {}",
-            path.display()
-        );
-        let listener = port::listen(path)
-            .map_err(|error| anyhow::anyhow!("control socket {}: {error}", path.display()))?;
-        let event = EpollEvent::new(EventSet::IN, owner | ControlSocket::LISTENER);
-        epoll.ctl(ControlOperation::Add, listener.as_raw_fd(), event)?;
-        let (connections, next) = (BTreeMap::new(), ControlSocket::LISTENER);
-        Ok(ControlSocket { epoll, owner, path: path.into(), listener, connections, next })
-    }
-
-    /// Handles an event of the listener or of a connection.
-    pub fn handle(&mut self, number: u64, mut execute: impl FnMut(&str) -> Value) {
-        if number == ControlSocket::LISTENER {
-            self.accept();
-        } else if let Some(connection) = self.connections.get_mut(&number) {
-            let result = connection.handle(&mut execute);
-            if result.and_then(|()| self.await_more(number)).is_err() {
-                self.connections.remove(&number);
-            }
-        }
-    }
-
-    /// Reads no further command before the whole answer has been sent.
-    fn await_more(&self, number: u64) -> io::Result<()> {
-        let connection = &self.connections[&number];
-        let events = if connection.has_answer() { EventSet::OUT } else { EventSet::IN };
-        let event = EpollEvent::new(events, self.owner | number);
-        self.epoll.ctl(ControlOperation::Modify, connection.as_raw_fd(), event)
-    }
-
-    fn accept(&mut self) {
-        let Ok((socket, _)) = self.listener.accept() else { return };
-        if self.connections.len() == CONNECTIONS_MAX || socket.set_nonblocking(true).is_err() {
-            return;
-        }
-        self.next += 1;
-        let event = EpollEvent::new(EventSet::IN, self.owner | self.next);
-        if self.epoll.ctl(ControlOperation::Add, socket.as_raw_fd(), event).is_ok() {
-            self.connections.insert(self.next, Connection::new(socket));
-        }
-    }
-}
-
-impl Drop for ControlSocket {
-    fn drop(&mut self) {
-        // It may have been removed already.
-        let _ = std::fs::remove_file(&self.path);
-    }
+    Ok(json!({ "ok": true, "macs": addresses.into_iter().map(address).collect::<Vec<_>>() }))
 }

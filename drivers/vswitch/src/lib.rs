@@ -14,7 +14,8 @@
 //! A machine may also listen itself (`server=on`), and the command `connect` joins a port to it. Such a
 //! machine can be connected to a new switch while it runs.
 //!
-//! The switch has one thread, so forwarding takes no locks. While frames arrive in quick succession it polls
+//! One thread forwards, and takes no locks; others serve commands and write captures and the log.
+//! While frames arrive in quick succession it polls
 //! the rings without system calls; otherwise it sleeps in one `epoll` for all sockets and notifications. On
 //! an overcommitted host it does not poll in vain, but lets frames accumulate for some microseconds, or
 //! sleeps. The `vhost` crate implements the protocol. Its companions are not used: `vhost-user-backend`
@@ -27,6 +28,7 @@
 //! - [`capture`] writes the frames of a port to a file; [`scheduler`] sets scheduler attributes.
 //! - [`program`] is the command line; [`logger`] writes the log.
 
+mod background;
 pub mod capture;
 pub mod client;
 pub mod clock;

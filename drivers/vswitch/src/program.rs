@@ -1,6 +1,7 @@
 //! The program `vswitch`: parses the command line and runs a switch until it is stopped.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -57,6 +58,7 @@ fn stop_signals() -> anyhow::Result<SignalFd> {
 }
 
 fn run(Options { control, ports, seed }: Options) -> anyhow::Result<()> {
+    logger::install(|| "vswitch:".into())?;
     let signals = stop_signals()?;
     let config = Config { control, ports, seed, stop: Some(signals.as_raw_fd()) };
     if let Err(error) = scheduler::request_short_slices() {
@@ -68,11 +70,13 @@ fn run(Options { control, ports, seed }: Options) -> anyhow::Result<()> {
 
 /// Runs a switch with these arguments, which do not include the name of the program.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
-    logger::install(|| "vswitch:".into());
-    match run(Options::parse_from(arguments)) {
+    let result = run(Options::parse_from(arguments));
+    log::logger().flush();
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            log::error!("{error}");
+            // `eprintln!` would panic when the disk is full.
+            let _ = writeln!(std::io::stderr(), "vswitch: {error}");
             ExitCode::FAILURE
         }
     }

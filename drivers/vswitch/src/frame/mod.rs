@@ -64,14 +64,14 @@ impl<'p, 'm> Packet<'p, 'm> {
         bytes
     }
 
-    /// As [`Packet::to_vec`], with the checksum that the sender has left to its NIC, if it fits the frame.
-    pub fn to_checked_vec(&self) -> Vec<u8> {
-        let mut bytes = self.to_vec();
+    /// Appends the frame, with the checksum that the sender has left to its NIC, if that fits the frame.
+    pub fn append_with_checksum(&self, bytes: &mut Vec<u8>) {
+        let start = bytes.len();
+        self.content.append_to(bytes);
         if let Checksum::Partial(checksum) = self.header.checksum {
             // A frame that is not what its header says stays as it is, for people to look at.
-            let _ = complete::fill(&mut bytes, checksum);
+            let _ = complete::fill(&mut bytes[start..], checksum);
         }
-        bytes
     }
 }
 

@@ -136,7 +136,7 @@ pub struct Port {
     pub station: Option<MacAddress>,
     /// Its counters.
     pub statistics: Statistics,
-    /// The running capture, if any.
+    /// Its capture, which stays here for its report if it ends by itself.
     pub capture: Option<Capture>,
     /// Why the last machine was disconnected, if it violated the protocol.
     pub last_fault: Option<String>,
@@ -273,11 +273,11 @@ impl Port {
     /// Passes a burst of frames from the machine to `forward`. Returns true if there was any work, so that
     /// there may be more.
     pub fn receive(&mut self, mut forward: impl FnMut(&Packet<'_, '_>, &mut Statistics)) -> bool {
-        let Port { plug, statistics, capture, name, .. } = self;
+        let Port { plug, statistics, capture, .. } = self;
         let mut take = |packet: &Packet<'_, '_>, statistics: &mut Statistics| {
             statistics.frames_in += 1;
             statistics.bytes_in += packet.len() as u64;
-            record(name, capture, packet);
+            record(capture, packet);
             forward(packet, statistics);
         };
         let result = match plug {
@@ -302,7 +302,7 @@ impl Port {
     /// Delivers an accepted frame, at the latest with [`Port::flush`]. Returns true if it waits for a receive
     /// buffer.
     pub fn send(&mut self, packet: &Packet<'_, '_>) -> bool {
-        record(&self.name, &mut self.capture, packet);
+        record(&mut self.capture, packet);
         let result = match &mut self.plug {
             Some(Plug::VhostUser(session)) => session.send(packet, &mut self.statistics),
             Some(Plug::Stream(stream)) => {
@@ -338,22 +338,16 @@ impl Port {
             None => Ok(false),
         };
         self.settle(result);
-        if let Some(Err(error)) = self.capture.as_mut().map(Capture::flush) {
-            end_capture(&self.name, &mut self.capture, &error);
+        if let Some(capture) = &mut self.capture {
+            capture.flush();
         }
     }
 }
 
-fn record(name: &str, capture: &mut Option<Capture>, packet: &Packet<'_, '_>) {
-    if let Some(Err(error)) = capture.as_mut().map(|capture| capture.add(&packet.to_checked_vec()))
-    {
-        end_capture(name, capture, &error);
+fn record(capture: &mut Option<Capture>, packet: &Packet<'_, '_>) {
+    if let Some(capture) = capture {
+        capture.add(packet);
     }
-}
-
-fn end_capture(name: &str, capture: &mut Option<Capture>, error: &io::Error) {
-    log::warn!("port {name}: capture stopped: {error}");
-    *capture = None;
 }
 
 impl Drop for Port {

@@ -5,6 +5,7 @@ mod polling;
 mod ports;
 
 use std::io;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use vmm_sys_util::epoll::{ControlOperation, Epoll, EpollEvent, EventSet};
 use crate::PORTS_MAX;
 use crate::capture::Capture;
 use crate::clock::Clock;
-use crate::control::{self, ControlSocket};
+use crate::control::ControlSocket;
 use crate::fabric::{AddressTable, DelayQueue, Faults, MacAddress, PortId};
 use crate::frame::Completer;
 use crate::port::{Port, PortKind, Watch};
@@ -78,7 +79,7 @@ pub struct Switch {
     processors: usize,
     /// When frames last arrived, the switch and the machines involved needed more processors than that.
     is_overcommitted: bool,
-    control: Option<ControlSocket>,
+    control: ControlSocket,
     /// How often it has called `epoll_wait`, and how often it has slept to let frames accumulate.
     waits: u64,
     naps: u64,
@@ -95,7 +96,12 @@ impl Switch {
     /// If one cannot be opened, or another switch listens on the control socket.
     pub fn new(config: &Config) -> anyhow::Result<Switch> {
         let epoll = Arc::new(Epoll::new()?);
-        let control = ControlSocket::open(&config.control, epoll.clone(), CONTROL)?;
+        let control = ControlSocket::open(&config.control)?;
+        epoll.ctl(
+            ControlOperation::Add,
+            control.as_raw_fd(),
+            EpollEvent::new(EventSet::IN, CONTROL),
+        )?;
         if let Some(stop) = config.stop {
             epoll.ctl(ControlOperation::Add, stop, EpollEvent::new(EventSet::IN, SIGNAL))?;
         }
@@ -112,7 +118,7 @@ impl Switch {
             frames: 0,
             processors: std::thread::available_parallelism()?.get(),
             is_overcommitted: false,
-            control: Some(control),
+            control,
             waits: 0,
             naps: 0,
             clock: Clock::start(),
@@ -150,7 +156,16 @@ impl Switch {
                 std::thread::sleep(NAP);
             }
         }
+        self.finish_captures();
         Ok(())
+    }
+
+    fn finish_captures(&mut self) {
+        let mut captures: Vec<_> =
+            self.ports.ids().filter_map(|id| self.ports.get_mut(id)?.capture.take()).collect();
+        // All stop first, so that their timeouts run at the same time.
+        captures.iter_mut().for_each(Capture::stop);
+        captures.into_iter().for_each(|capture| drop(capture.finish()));
     }
 
     /// Handles events, and waits for them if there is nothing else to do.
@@ -184,11 +199,7 @@ impl Switch {
     fn handle(&mut self, event: &EpollEvent) {
         let data = event.data();
         match data & OWNER {
-            CONTROL => {
-                let Some(mut control) = self.control.take() else { return };
-                control.handle(data & !OWNER, |request| control::execute(request, self));
-                self.control = Some(control);
-            }
+            CONTROL => self.control.take_jobs().into_iter().for_each(|job| job(self)),
             SIGNAL => self.is_stopping = true,
             _ => {
                 let (id, source) = Watch::decode(data);
@@ -274,21 +285,17 @@ impl Switch {
         found.map(|(id, _)| id).ok_or_else(|| anyhow::anyhow!("no such port: '{name}'"))
     }
 
-    /// Starts or stops capturing the frames of a port.
+    /// Gives a port another capture or none, and returns the one that it had.
     ///
     /// # Errors
-    /// If there is no such port, or the file cannot be written.
-    pub fn capture(&mut self, name: &str, path: Option<&Path>) -> anyhow::Result<()> {
+    /// If there is no such port.
+    pub fn replace_capture(
+        &mut self,
+        name: &str,
+        new: Option<Capture>,
+    ) -> anyhow::Result<Option<Capture>> {
         let id = self.find(name)?;
-        let port = self.ports.get_mut(id).expect("it was found");
-        port.capture = match path {
-            Some(path) => Some(
-                Capture::begin(path)
-                    .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?,
-            ),
-            None => None,
-        };
-        Ok(())
+        Ok(std::mem::replace(&mut self.ports.get_mut(id).expect("it was found").capture, new))
     }
 
     /// All ports.

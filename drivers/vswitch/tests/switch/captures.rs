@@ -1,8 +1,14 @@
 //! What is captured, read by a parser that is not ours and that accepts nothing half-right.
 
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
 use etherparse::{NetSlice, SlicedPacket, TransportSlice};
+use vswitch::capture::Report;
 use vswitch::control::Request;
 
+use crate::guest::Guest;
 use crate::guest::{RECEIVE, TRANSMIT};
 use crate::offloads::{ALL, header, plug_in, segment, with_receiver};
 use crate::{RINGS, Running, frame};
@@ -88,4 +94,106 @@ fn invalid_offloads_are_captured_unchanged() {
     assert!(crate::eventually(|| switch.of_port(1, "/captured_frames") == 1));
     switch.ask(Request::CaptureStop { port: "1".into() }).unwrap();
     assert_eq!(frames(&std::fs::read(file).unwrap())[0].0, sent);
+}
+
+fn start(switch: &Running, port: &str, file: &Path) -> anyhow::Result<()> {
+    switch.ask(Request::Capture { port: port.into(), file: file.into() }).map(drop)
+}
+
+fn stop(switch: &Running, port: &str) -> Report {
+    let mut reply = switch.ask(Request::CaptureStop { port: port.into() }).unwrap();
+    serde_json::from_value(reply["capture"].take()).unwrap()
+}
+
+fn make_pipe(switch: &Running) -> PathBuf {
+    let path = switch.folder.path().join("pipe");
+    nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    path
+}
+
+/// Enough frames of full size to fill a capture's queue and a pipe.
+const FLOOD: u64 = 3_500;
+
+/// Each frame must arrive before the next is sent.
+fn pass(first: &mut Guest, second: &mut Guest, count: u64) {
+    for _ in 0..count {
+        first.send_to(second, &frame(2, 1, &[7; 1_500]));
+        second.offer_buffers(1);
+    }
+}
+
+#[test]
+fn a_pipe_without_a_reader_holds_up_nothing() {
+    let (switch, mut first, mut second) = Running::with_two_guests();
+    let pipe = make_pipe(&switch);
+    start(&switch, "1", &pipe).unwrap();
+    pass(&mut first, &mut second, FLOOD);
+    assert!(switch.of_port(1, "/capture/dropped").as_u64() > Some(0));
+    let reader = std::thread::spawn(move || std::fs::read(pipe).unwrap());
+    assert!(crate::eventually(|| switch.of_port(1, "/capture/waiting") == 0));
+    let report = stop(&switch, "1");
+    assert_eq!(frames(&reader.join().unwrap()).len() as u64, report.written);
+    assert_eq!(
+        (report.written + report.dropped, report.ended.unwrap().as_str()),
+        (FLOOD, "stopped")
+    );
+}
+
+#[test]
+fn a_reader_that_does_not_read_holds_up_nothing() {
+    let (switch, mut first, mut second) = Running::with_two_guests();
+    let pipe = make_pipe(&switch);
+    let _reader = File::options().read(true).write(true).open(&pipe).unwrap();
+    start(&switch, "1", &pipe).unwrap();
+    pass(&mut first, &mut second, FLOOD);
+    std::thread::scope(|scope| {
+        let stopping = scope.spawn(|| stop(&switch, "1"));
+        assert!(crate::eventually(|| switch.of_port(1, "/capture").is_null()));
+        pass(&mut first, &mut second, 1);
+        assert!(!stopping.is_finished(), "frames and commands pass while a stop waits");
+        let report = stopping.join().unwrap();
+        assert_eq!(report.written + report.dropped, FLOOD);
+        assert!(report.ended.unwrap().contains("in time"));
+    });
+}
+
+#[test]
+fn a_capture_says_why_it_has_ended() {
+    let switch = Running::new(&RINGS[..1]);
+    let pipe = make_pipe(&switch);
+    start(&switch, "1", &pipe).unwrap();
+    assert!(stop(&switch, "1").ended.unwrap().contains("nobody has opened"));
+    start(&switch, "1", &pipe).unwrap();
+    File::open(&pipe).unwrap().read_exact(&mut [0; 24]).unwrap();
+    assert!(crate::eventually(|| switch.of_port(1, "/capture/ended") == "the reader has left"));
+    assert!(switch.of_port(1, "/captured_frames").is_null());
+    let error = start(&switch, "1", Path::new("/dev/full")).unwrap_err();
+    assert!(error.to_string().contains("No space left"), "{error}");
+}
+
+#[test]
+fn a_file_in_use_is_refused_and_keeps_its_content() {
+    let (switch, mut first, mut second) = Running::with_two_guests();
+    let (file, link) = (switch.folder.path().join("file"), switch.folder.path().join("link"));
+    start(&switch, "1", &file).unwrap();
+    pass(&mut first, &mut second, 3);
+    std::fs::hard_link(&file, &link).unwrap();
+    assert!(start(&switch, "2", &link).unwrap_err().to_string().contains("the capture of 1"));
+    let other = Running::new(&RINGS[..1]);
+    assert!(start(&other, "1", &file).unwrap_err().to_string().contains("another program"));
+    assert!(start(&switch, "9", &file).unwrap_err().to_string().contains("no such port"));
+    assert_eq!(stop(&switch, "1").written, 3);
+    assert_eq!(frames(&std::fs::read(&file).unwrap()).len(), 3);
+}
+
+#[test]
+fn a_capture_can_start_over_and_is_complete_when_the_switch_ends() {
+    let (switch, mut first, mut second) = Running::with_two_guests();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for count in [5, 2] {
+        start(&switch, "1", file.path()).unwrap();
+        pass(&mut first, &mut second, count);
+    }
+    drop(switch);
+    assert_eq!(frames(&std::fs::read(file).unwrap()).len(), 2);
 }

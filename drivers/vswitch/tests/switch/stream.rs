@@ -136,3 +136,13 @@ fn nonsense_on_the_control_socket() {
     assert!(matches!(socket.read(&mut answer), Ok(0) | Err(_)));
     assert_eq!(switch.of_port(1, "/plugged"), false);
 }
+
+#[test]
+fn a_client_that_reads_no_answers_holds_up_no_other() {
+    let (switch, mut first, mut second) = Running::with_two_guests();
+    let mut socket = UnixStream::connect(switch.folder.path().join("control")).unwrap();
+    socket.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
+    while socket.write_all(b"{\"op\":\"ports\"}\n").is_ok() {}
+    first.send_to(&mut second, &frame(2, 1, b"passes"));
+    assert_eq!(switch.of_port(1, "/statistics/frames_in"), 1);
+}

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use harness::program;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::{World, other_nodes};
 use crate::pcap::{self, Kind};
@@ -41,6 +45,43 @@ pub fn well_formed(world: &mut World) -> Result<()> {
     ensure!(datagrams > VALUE_BYTES[2] / 1_500, "too few frames: {counts:?}");
     ensure!(counts.contains_key(&Kind::Notice), "no word of the switch: {counts:?}");
     by_wireshark(&file)
+}
+
+/// Captures that nobody reads cost no election, and a live one ends well with Ctrl-C.
+pub fn observed(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    let leader = cluster.leader(None)?;
+    let term = cluster.raft(leader)?["term"].clone();
+    let [node, follower] = [leader, other_nodes(leader)[0]].map(|node| node.to_string());
+    let pipe = cluster.folder().join("pipe").to_string_lossy().into_owned();
+    program::run(Command::new("mkfifo").arg(&pipe))?;
+    cluster.run(&["capture", &follower, &pipe])?;
+    cluster.fails(&["capture", &node, &pipe], &["is using this file"])?;
+    cluster.fails(
+        &["capture", &node, &cluster.disk(leader).to_string_lossy()],
+        &["is using this file"],
+    )?;
+
+    let mut command = cluster.command(&["capture", &node, "-"]);
+    let mut live = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut bytes = vec![0; 100];
+    live.stdout.as_mut().context("no output")?.read_exact(&mut bytes)?;
+    // More than the queues hold.
+    for _ in 0..60 {
+        cluster.write(leader, "large", &"x".repeat(100_000))?;
+    }
+    ensure!(cluster.raft(leader)?["term"] == term, "there was an election");
+    cluster.prints(&["net"], &[&format!("capture of node {follower}: 0 frames written")])?;
+    cluster.warns(&["capture", &follower, "--stop"], &["nobody has opened the pipe"])?;
+
+    kill(Pid::from_raw(live.id().try_into()?), Signal::SIGINT)?;
+    let output = live.wait_with_output()?;
+    bytes.extend(&output.stdout);
+    let (frames, said) = (pcap::frames(&bytes)?.len(), String::from_utf8_lossy(&output.stderr));
+    let is_counted =
+        said.contains(&format!(": {frames} frames written")) && !said.contains(" 0 dropped");
+    ensure!(output.status.success() && is_counted, "after {frames} frames: {said}");
+    Ok(())
 }
 
 /// Checks the capture with Wireshark's `tshark`, if that is installed.

@@ -42,7 +42,7 @@ enum Event {
 /// # Errors
 /// If there is no cluster, or the gateway fails.
 pub fn main() -> anyhow::Result<ExitCode> {
-    vswitch::logger::install(|| serial_log::date(clock::since_1970().as_millis() as u64));
+    vswitch::logger::install(|| serial_log::date(clock::since_1970().as_millis() as u64))?;
     let files = usize::try_from(process::raise_file_limit()?)?;
     let connections_max = files - RESERVED_FILES.min(files / 2);
     let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max)?;
@@ -63,7 +63,9 @@ pub fn main() -> anyhow::Result<ExitCode> {
     let listener = UnixListener::bind(SOCKET).context(SOCKET)?;
     thread::spawn(move || take_requests(&listener, &sender));
     thread::spawn(move || supervisor.run(&events));
-    gateway.run()?;
+    let result = gateway.run();
+    log::logger().flush();
+    result?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,10 +1,13 @@
 //! The commands for the network between the nodes, and for their access to the host.
 
+mod capture;
+
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 
 use base::notation::Unit;
-use launcher::arguments::{absolute_path, amount};
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use launcher::arguments::amount;
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::{allowed, enter, network};
 use vswitch::control::Request;
@@ -50,8 +53,8 @@ pub(crate) enum Command {
     Capture {
         /// The number of the node
         node: String,
-        /// The pcap file to write
-        #[arg(required_unless_present = "stop", value_parser = absolute_path())]
+        /// The pcap file or named pipe to write, or - for standard output until Ctrl-C
+        #[arg(required_unless_present = "stop", value_parser = PathBufValueParser::new().try_map(target))]
         file: Option<PathBuf>,
         /// Stop the capture
         #[arg(long, conflicts_with = "file")]
@@ -83,8 +86,12 @@ impl Command {
                 one_way,
             },
             Self::Heal => Request::Heal,
-            Self::Capture { node, file: Some(file), .. } => Request::Capture { port: node, file },
-            Self::Capture { node, file: None, .. } => Request::CaptureStop { port: node },
+            Self::Capture { node, file: Some(file), .. } => {
+                return capture::start(&enter(&folder)?, node, file);
+            }
+            Self::Capture { node, file: None, .. } => {
+                return capture::stop(&enter(&folder)?, &node);
+            }
         };
         network::command(&enter(&folder)?, &request).map(drop)
     }
@@ -109,7 +116,17 @@ fn show_counters(description: &Description, is_json: bool) -> anyhow::Result<()>
         });
         writeln!(stdout(), "{node:>4}  {link:7}  {sent:12}  {got:12}  {refused:8}  {dropped:8}")?;
     }
+    for port in ports.as_array().into_iter().flatten() {
+        if let (Some(node), Some(report)) = (port["name"].as_str(), capture::report(port)) {
+            writeln!(stdout(), "{}", capture::describe(node, &report))?;
+        }
+    }
     Ok(())
+}
+
+/// `-`, or a path made absolute, because the switch has another working directory.
+fn target(path: PathBuf) -> std::io::Result<PathBuf> {
+    if path == *"-" { Ok(path) } else { std::path::absolute(path) }
 }
 
 fn parse_groups(text: &str) -> Vec<Vec<String>> {
