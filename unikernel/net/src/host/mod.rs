@@ -357,7 +357,10 @@ impl HostStack {
 
     /// Whether there is nothing to poll or to send, and no pending event.
     pub fn is_at_rest(&self, now: Instant) -> bool {
-        !self.has_work(now) && self.events.is_empty() && self.datagrams.received.is_empty()
+        !self.has_work(now)
+            && self.device.outgoing.is_empty()
+            && self.events.is_empty()
+            && self.datagrams.received.is_empty()
     }
 
     /// When [`HostStack::poll`] and [`HostStack::flush`] must be called: now, unless the stack is idle.

@@ -448,6 +448,23 @@ fn first_contact_with_many_neighbours_takes_no_question() {
 }
 
 #[test]
+fn replies_to_a_burst_are_not_forgotten() {
+    let mut world = World::new(64);
+    world.connect_and_echo(50_000, 10);
+    world.steps(1_000);
+    // The last one fills the queue, so they are all processed at once.
+    for _ in 0..base::limits::STACK_FRAMES_MAX {
+        let mut frame = world.pool.allocate_frame().unwrap();
+        frame.append_copy(&echo_request([2, 0, 0, 0, 0, 9], false));
+        world.stack.handle_frame(frame, world.now);
+    }
+    assert!(!world.stack.is_at_rest(world.now));
+    let replies = std::iter::from_fn(|| world.stack.poll_transmit()).count();
+    assert_eq!(replies, base::limits::STACK_FRAMES_MAX);
+    assert!(world.stack.is_at_rest(world.now));
+}
+
+#[test]
 fn ping_is_answered_in_both_families_and_ipv6_neighbours_are_discovered() {
     let mut world = World::new(64);
     let client = [2, 0, 0, 0, 0, 9];
