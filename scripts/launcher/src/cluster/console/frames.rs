@@ -37,6 +37,11 @@ pub(super) struct Splitter {
 }
 
 impl Splitter {
+    /// How many bytes of an incomplete frame have arrived.
+    pub(super) fn partial_bytes(&self) -> usize {
+        self.frame.as_ref().map_or(0, |(frame, _)| frame.bytes.len())
+    }
+
     /// Appends what is meant for people to `text`, and returns the frames that are complete.
     pub(super) fn take(&mut self, bytes: &[u8], text: &mut Vec<u8>) -> Vec<Frame> {
         let mut frames = Vec::new();

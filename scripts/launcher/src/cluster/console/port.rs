@@ -168,14 +168,18 @@ impl Port {
         Ok(self.splitter.take(&self.pipe.exchange()?, text))
     }
 
-    /// Waits for an answer until `deadline`, and ignores all other output.
+    /// Waits for an answer until `deadline`, or for as long as one keeps arriving. Ignores all other output.
     pub(super) fn wait_for(
         &mut self,
         tag: &str,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> anyhow::Result<Option<Answer>> {
         loop {
+            let before = self.splitter.partial_bytes();
             let frames = self.exchange(&mut Vec::new())?;
+            if self.splitter.partial_bytes() > before {
+                deadline = deadline.max(clock::now() + ATTEMPT_TIMEOUT);
+            }
             let answer = frames.iter().find_map(|frame| frame.answer(tag));
             let rest = deadline.saturating_duration_since(clock::now());
             if answer.is_some() || rest.is_zero() {
