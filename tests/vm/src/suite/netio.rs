@@ -98,6 +98,26 @@ fn flows(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// A full table of flows is several times as long as the console's backlog, and arrives completely.
+pub fn long_output(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "1"])?;
+    let room = view(&cluster, "flows")?["room"].as_u64().unwrap_or_default();
+    for _ in 0..room {
+        cluster.page(1, "/healthz")?;
+    }
+    let table = cluster.shell(1, &format!("netio flows {room}"))?;
+    let lines = table.lines().filter(|line| line.contains("tcp")).count() as u64;
+    ensure!(
+        table.len() > 64 << 10 && lines > room * 3 / 4,
+        "{lines} flows in {} bytes",
+        table.len()
+    );
+    let flows = view(&cluster, &format!("flows {room}"))?;
+    let listed = flows["flows"].as_array().map(|flows| flows.len() as u64);
+    ensure!(listed == flows["active"].as_u64(), "{listed:?} flows of {}", flows["active"]);
+    Ok(())
+}
+
 /// All offloads are listed for both NICs, whether the NICs offer them or not.
 fn offloads(cluster: &Cluster) -> Result<()> {
     let offloads = view(cluster, "offloads")?;

@@ -1,6 +1,7 @@
 //! Other networks, virtqueue formats and machine types than the defaults.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -54,11 +55,7 @@ pub fn bridge(world: &mut World) -> Result<()> {
 
 /// The cluster's own Open vSwitch with DPDK, which also supports packed virtqueues.
 pub fn ovs(world: &mut World) -> Result<()> {
-    require_root()?;
-    require_file(
-        "/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk",
-        "Open vSwitch with DPDK (scripts/setup --ovs)",
-    )?;
+    require_ovs()?;
     let cluster = world.boot(&["--net", "ovs"])?;
     survives_its_leader(&cluster)?;
     cluster.fails(&["partition", "1|2,3"], &["--net ovs"])?;
@@ -69,6 +66,47 @@ pub fn ovs(world: &mut World) -> Result<()> {
     cluster.run(&["down"])?;
     let namespace = Path::new("/run/netns").join(format!("coterie-{}", cluster.name));
     ensure!(!namespace.exists(), "'down' has left {}", namespace.display());
+    Ok(())
+}
+
+fn require_ovs() -> Result<()> {
+    require_root()?;
+    require_file(
+        "/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk",
+        "Open vSwitch with DPDK (scripts/setup --ovs)",
+    )
+}
+
+/// Two clusters with nearly the same name, on the Open vSwitch of a third.
+pub fn shared_ovs(world: &mut World) -> Result<()> {
+    require_ovs()?;
+    let database = world.boot(&["--net", "ovs", "--nodes", "1"])?.folder().join("ovs/db.sock");
+    let control = |words: &[&str]| {
+        program::run(
+            Command::new("ovs-vsctl").arg(format!("--db=unix:{}", database.display())).args(words),
+        )
+    };
+    let before = control(&["list-br"])?;
+    // The gateway's device would be outside the namespace of this switch.
+    let options = ["--net", "ovs", "--ovs-db", &database.to_string_lossy(), "--clients", "user"];
+    let (east, west) = (world.boot(&options)?, world.boot(&options)?);
+    ensure!(east.name[..11] == west.name[..11], "the names are cut to different bridges");
+    for cluster in [&east, &west] {
+        cluster.write(1, "name", &cluster.name)?;
+        cluster.expect(&[1, 2, 3], "name", &cluster.name)?;
+    }
+    west.run(&["down"])?;
+    survives_its_leader(&east)?;
+
+    let socket = format!(
+        "options:vhost-server-path={}",
+        east.folder().join("node-1/net.sock").canonicalize()?.display()
+    );
+    let port = control(&["--bare", "--columns=name", "find", "interface", &socket])?;
+    control(&["set", "interface", port.trim(), "type=unknown"])?;
+    east.fails(&["up"], &["cannot set up port", port.trim()])?;
+    east.run(&["down"])?;
+    ensure!(control(&["list-br"])? == before, "'down' has left a bridge, or taken another");
     Ok(())
 }
 

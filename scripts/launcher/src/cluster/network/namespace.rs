@@ -64,10 +64,15 @@ pub(super) fn ip(words: &[&str]) -> anyhow::Result<()> {
 /// # Errors
 /// If it cannot be run or fails. The error contains its messages.
 pub(in crate::cluster) fn run(command: &mut Command) -> anyhow::Result<()> {
+    output(command).map(drop)
+}
+
+/// As [`run`], and returns what it has printed.
+pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.output().with_context(|| format!("cannot run '{program}'"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     let words: Vec<_> = command.get_args().map(|word| word.to_string_lossy()).collect();
     anyhow::ensure!(output.status.success(), "{program} {}: {}", words.join(" "), said.trim());
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -4,6 +4,8 @@
 //! A node's port is of the type `dpdkvhostuserclient` (ovs-vswitchd.conf.db(5)): the machine listens, and the
 //! switch can reconnect at any time.
 
+mod names;
+
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,6 +20,7 @@ use crate::cluster::process::{self, Role};
 use crate::cluster::state::Description;
 use crate::cluster::supervisor;
 use crate::{clock, interrupt};
+use names::{Identity, Inventory, OWNER, device_name};
 
 /// The DPDK build of the switch and the database schema, as installed by Debian.
 const SWITCH: &str = "/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk";
@@ -38,8 +41,6 @@ const MEMORY: &str = "--no-huge --legacy-mem --no-pci --no-telemetry -m 1280";
 const SLEEP_US: u32 = 200;
 /// The timeout of `ovs-vsctl`, in seconds.
 const TIMEOUT_S: &str = "10";
-/// The maximum length of a network device's name.
-const DEVICE_NAME_MAX: usize = 15;
 
 /// Starts the switch unless it is already running, with a port for each node.
 pub(super) fn start(description: &Description) -> anyhow::Result<()> {
@@ -51,25 +52,29 @@ pub(super) fn start(description: &Description) -> anyhow::Result<()> {
         ),
         None => run_own(description)?,
     }
-    let bridge = bridge(description);
-    let words = ["--may-exist", "add-br", &bridge, "--", "set", "bridge", &bridge];
-    control(
-        description,
-        &[&words[..], &["datapath_type=netdev", "fail_mode=standalone"]].concat(),
-    )?;
+    // Another cluster may take the same name at the same time.
+    claim_bridge(description).or_else(|_| claim_bridge(description))?;
     for node in description.node_numbers() {
         add_port(description, node)?;
     }
     Ok(())
 }
 
-/// Stops the cluster's own switch, or removes the bridge from an external one.
+/// Creates the cluster's bridge unless it exists, and marks it. Fails if it is another's by now.
+fn claim_bridge(description: &Description) -> anyhow::Result<()> {
+    let (folder, inventory) = (socket_folder(description)?, inventory(description)?);
+    let bridge = inventory.bridge_for(&identity(description, &folder));
+    let mark = format!("external_ids:{OWNER}=\"{}\"", description.id);
+    let add: &[&str] = if inventory.has(&bridge) { &[] } else { &["add-br", &bridge] };
+    let set =
+        ["--", "set", "bridge", &bridge, "datapath_type=netdev", "fail_mode=standalone", &mark];
+    control(description, &[add, &set].concat())
+}
+
+/// Stops the cluster's own switch, or removes what belongs to the cluster from an external one.
 pub(super) fn stop(description: &Description) -> anyhow::Result<()> {
     if let Some(database) = &description.ovs_db {
-        if !database.exists() {
-            return Ok(());
-        }
-        return control(description, &["--if-exists", "del-br", &bridge(description)]);
+        return if database.exists() { leave(description) } else { Ok(()) };
     }
     let running = process::running(Path::new("."));
     for role in [Role::OvsSwitch, Role::OvsDatabase] {
@@ -83,58 +88,106 @@ pub(super) fn stop(description: &Description) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn leave(description: &Description) -> anyhow::Result<()> {
+    let (folder, inventory) = (socket_folder(description)?, inventory(description)?);
+    let (cluster, gateway) = (identity(description, &folder), gateway_name(description));
+    // A release may have put ports on the bridge of another cluster.
+    let ports = inventory.ports_of(&cluster).chain([gateway.as_str()]);
+    let mut words: Vec<_> =
+        ports.flat_map(|port| ["--", "--if-exists", "del-port", port]).collect();
+    words.extend(
+        inventory.bridge_of(&cluster).into_iter().flat_map(|bridge| ["--", "del-br", bridge]),
+    );
+    control(description, &words)
+}
+
 pub(super) fn add_port(description: &Description, node: u16) -> anyhow::Result<()> {
-    let (bridge, port) = (bridge(description), port(description, node));
-    let socket = socket(description, node)?;
-    let path = format!("options:vhost-server-path={}", socket.display());
-    let words = ["--may-exist", "add-port", &bridge, &port, "--", "set", "interface", &port];
-    control(description, &[&words[..], &["type=dpdkvhostuserclient", &path]].concat())
+    let (folder, inventory) = (socket_folder(description)?, inventory(description)?);
+    let (cluster, socket) = (identity(description, &folder), folder.join(port_socket(node)));
+    let bridge = inventory.bridge_for(&cluster);
+    match inventory.port_of(&socket) {
+        Some((on, port)) if on == bridge => return check_port(description, port),
+        Some((_, port)) => control(description, &["del-port", port])?,
+        None => {}
+    }
+    let port = inventory.free_port(&cluster, &bridge, node);
+    // Quoted, because commas and spaces have a meaning.
+    let path = format!("options:vhost-server-path={}", serde_json::to_string(&socket)?);
+    let words = ["add-port", &bridge, &port, "--", "set", "interface", &port];
+    control(description, &[&words[..], &["type=dpdkvhostuserclient", &path]].concat())?;
+    check_port(description, &port)
+}
+
+/// Adding a port succeeds even if the switch cannot open its device.
+fn check_port(description: &Description, port: &str) -> anyhow::Result<()> {
+    let error = query(description, &["--bare", "--columns=error", "list", "interface", port])?;
+    anyhow::ensure!(
+        error.trim().is_empty(),
+        "Open vSwitch cannot set up port {port}: {}; it needs DPDK (other_config:dpdk-init=true) and enough \
+         memory, and its log has the details",
+        error.trim()
+    );
+    Ok(())
 }
 
 /// Creates a TAP device in the switch's namespace, and makes it a port.
 pub(super) fn gateway_port(description: &Description) -> anyhow::Result<File> {
-    // Unlike the name of the cluster, its ID is still unique when it is cut short.
-    let name: String = format!("cotgw{}", description.id).chars().take(DEVICE_NAME_MAX).collect();
+    let name = gateway_name(description);
     // The port of an earlier gateway refers to a device that is gone.
     control(description, &["--if-exists", "del-port", &name])?;
     let tap = match description.ovs_db {
         Some(_) => gateway_tap(&name)?,
         None => namespace::within(&namespace::name(description), || gateway_tap(&name))?,
     };
-    control(description, &["add-port", &bridge(description), &name])?;
+    let folder = socket_folder(description)?;
+    let bridge = inventory(description)?.bridge_for(&identity(description, &folder));
+    control(description, &["add-port", &bridge, &name])?;
     // Adding succeeds even if the switch cannot open the device.
     control(description, &["wait-until", "interface", &name, "ofport>0"])?;
     Ok(tap)
 }
 
 pub(super) fn remove_port(description: &Description, node: u16) -> anyhow::Result<()> {
-    let (bridge, port) = (bridge(description), port(description, node));
-    control(description, &["--if-exists", "del-port", &bridge, &port])
+    let socket = socket_folder(description)?.join(port_socket(node));
+    match inventory(description)?.port_of(&socket) {
+        Some((_, port)) => control(description, &["--if-exists", "del-port", port]),
+        None => Ok(()),
+    }
 }
 
-/// The name of the bridge, which is also the name of a network device.
-fn bridge(description: &Description) -> String {
-    format!("cot-{}", description.name).chars().take(DEVICE_NAME_MAX).collect()
+/// Unlike the name of the cluster, its ID is still unique when it is cut short.
+fn gateway_name(description: &Description) -> String {
+    device_name(&format!("cotgw{}", description.id))
 }
 
-fn port(description: &Description, node: u16) -> String {
-    format!("{}-{node}", bridge(description))
+fn identity<'a>(description: &'a Description, folder: &'a Path) -> Identity<'a> {
+    Identity { name: &description.name, id: &description.id, folder }
 }
 
-/// An external switch has another working directory and needs an absolute path.
-fn socket(description: &Description, node: u16) -> anyhow::Result<PathBuf> {
-    let socket = port_socket(node);
-    Ok(if description.ovs_db.is_some() { std::path::absolute(socket)? } else { socket })
+/// An external switch has another working directory and needs absolute paths.
+fn socket_folder(description: &Description) -> anyhow::Result<PathBuf> {
+    Ok(if description.ovs_db.is_some() { std::env::current_dir()? } else { PathBuf::new() })
+}
+
+fn inventory(description: &Description) -> anyhow::Result<Inventory> {
+    let words: Vec<_> = names::LIST.split_whitespace().collect();
+    Inventory::parse(&query(description, &words)?).context("cannot read the tables of Open vSwitch")
 }
 
 fn control(description: &Description, words: &[&str]) -> anyhow::Result<()> {
+    query(description, words).map(drop)
+}
+
+fn query(description: &Description, words: &[&str]) -> anyhow::Result<String> {
     let own = Path::new(DATABASE_SOCKET);
     let database = std::path::absolute(description.ovs_db.as_deref().unwrap_or(own))?;
     let mut command = Command::new("ovs-vsctl");
     command.arg(format!("--db=unix:{}", database.display()));
     command.args(["--retry", "--timeout", TIMEOUT_S]).args(words);
-    namespace::run(&mut command)
-        .context("cannot configure Open vSwitch; for details see ovs/log in the cluster's folder")
+    let log =
+        if description.ovs_db.is_some() { "its log" } else { "ovs/log in the cluster's folder" };
+    namespace::output(&mut command)
+        .with_context(|| format!("cannot configure Open vSwitch; for details see {log}"))
 }
 
 fn run_own(description: &Description) -> anyhow::Result<()> {
