@@ -13,7 +13,7 @@
 //!  "one_way":false}
 //! {"op":"heal"}
 //! {"op":"capture","port":"1","file":"/tmp/1.pcap"}  a file or a named pipe
-//! {"op":"capture_stop","port":"1"}                  {"ok":true,"capture":{"written":…,"dropped":…,"ended":…}}
+//! {"op":"capture_stop","port":"1"}                  {"ok":true,"capture":{"written":…,"dropped":…,…}}
 //! {"op":"shutdown"}
 //! ```
 //!

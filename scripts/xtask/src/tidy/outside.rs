@@ -8,13 +8,17 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("base64ct", "trace ledger-service launcher oci"),
+    ("bitflags", "smoltcp-patched"),
+    ("byteorder", "smoltcp-patched"),
+    ("cfg-if", "smoltcp-patched"),
     ("crc", "base"),
     ("curve25519-dalek", "crypto"),
     ("ed25519-dalek", "crypto native"),
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
-    ("heapless", "pool vswitch"),
+    ("heapless", "pool vswitch smoltcp-patched"),
     ("libm", "wasm"),
+    ("managed", "smoltcp-patched"),
     ("miniz_oxide", "net"),
     ("litemap", "base"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
@@ -23,7 +27,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("serde_path_to_error", "sched meshconfig"),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
-    ("smoltcp", "net netio pktgen gateway"),
+    ("smoltcp", "smoltcp-patched"),
     ("spin", "pool base crypto platform pktgen telemetry"),
     ("talc", "heap"),
     ("time", "platform"),

@@ -9,7 +9,7 @@ use pool::Frame;
 use smoltcp::iface::SocketSet;
 use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::socket::tcp::{Socket, State};
-use smoltcp::wire::{IpAddress, TcpControl, TcpPacket, TcpRepr, TcpSeqNumber};
+use smoltcp::wire::{IpAddress, TcpControl, TcpOption, TcpPacket, TcpRepr, TcpSeqNumber};
 
 use super::buffers::Buffers;
 use super::connection::{Connection, Phase};
@@ -60,6 +60,9 @@ impl Connection {
         }
         let mut tcp = TcpPacket::new_unchecked(&mut frame[segment.offset..]);
         tcp.set_ack_number(TcpSeqNumber(segment.ack.0.wrapping_sub(position.shift)));
+        if position.shift != 0 {
+            translate_blocks(tcp.options_mut(), position.shift);
+        }
         // The peer's window has shrunk while more than a probe was in flight. smoltcp 0.14 would stop its
         // retransmission timer for good.
         if segment.window == 0 && segment.ack + 1 < position.sent {
@@ -194,6 +197,21 @@ fn parse<'a>(frame: &'a [u8], segment: &Segment) -> Option<TcpRepr<'a>> {
     // The addresses only matter for the checksum.
     let (tcp, any) = (TcpPacket::new_unchecked(&frame[segment.offset..]), &segment.remote.addr);
     TcpRepr::parse(&tcp, any, any, &ChecksumCapabilities::ignored()).ok()
+}
+
+/// Translates the edges of selective acknowledgements (RFC 2018).
+fn translate_blocks(mut options: &mut [u8], shift: i32) {
+    while let Ok((rest, option)) = TcpOption::parse(options) {
+        let (length, is_sack) =
+            (options.len() - rest.len(), matches!(option, TcpOption::SackRange(_)));
+        let (bytes, rest) = options.split_at_mut(length);
+        if is_sack {
+            for edge in bytes[2..].as_chunks_mut().0 {
+                *edge = i32::from_be_bytes(*edge).wrapping_sub(shift).to_be_bytes();
+            }
+        }
+        options = rest;
+    }
 }
 
 fn swap_halves(bytes: &mut [u8]) {

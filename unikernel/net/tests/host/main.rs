@@ -5,6 +5,7 @@ mod datagrams;
 mod ends;
 mod half_close;
 mod listening;
+mod losses;
 mod outgoing;
 mod room;
 
@@ -455,7 +456,7 @@ fn replies_to_a_burst_are_not_forgotten() {
     // The last one fills the queue, so they are all processed at once.
     for _ in 0..base::limits::STACK_FRAMES_MAX {
         let mut frame = world.pool.allocate_frame().unwrap();
-        frame.append_copy(&echo_request([2, 0, 0, 0, 0, 9], false));
+        frame.append_copy(&echo_request([2, 0, 0, 0, 0, 2], false));
         world.stack.handle_frame(frame, world.now);
     }
     assert!(!world.stack.is_at_rest(world.now));

@@ -1,6 +1,6 @@
 //! Which bridge and ports of an Open vSwitch belong to a cluster.
 //!
-//! Their names share one space, in which a bridge has 15 characters. A cluster takes the names of the releases,
+//! Their names share one space, and a bridge's has 15 characters. A cluster takes those of the releases,
 //! `cot-NAME` and `cot-NAME-NODE`, where they are free, because people attach their own ports to that bridge.
 //! Otherwise it takes names with its ID. It knows its bridge by a mark, and its ports by their sockets.
 
