@@ -238,9 +238,10 @@ fn result(finished: &Finished, worker: &Worker) -> Result<Report, String> {
         Finished::Echo(spans) => Record::default()
             .with("echoes", spans.count)
             .with("lost", u64::from(spans.lost))
+            .with("late", u64::from(spans.late))
             .with("rtt_ns_p50", u64::from(spans.p50_ns))
             .with("rtt_ns_p99", u64::from(spans.p99_ns))
-            .with("rtt_ns_max", u64::from(spans.max_ns)),
+            .with("rtt_ns_max", spans.max_ns),
     };
     let costs = worker.costs();
     Ok(Report::Record(
