@@ -68,6 +68,8 @@ impl Benchmark {
             "soak" => (Host, soak::measure),
             "net" if args.smp => (Packets, net::queues::measure),
             "net" => (Packets, net::measure),
+            "loss" => (Packets, net::losses::measure),
+            "capture" => (Packets, net::captures::measure),
             "peers" => (Packets, net::peers::measure),
             "virtio-user" => (Interop, interop::virtio_user::measure),
             "testpmd" => (Interop, interop::testpmd::measure),

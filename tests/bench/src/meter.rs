@@ -30,8 +30,30 @@ pub fn processor_time(pid: Pid) -> Result<Duration> {
     let mut fields = rest.split_whitespace().skip(11);
     let mut ticks = || fields.next().and_then(|field| field.parse::<u64>().ok());
     let (user, system) = (ticks().context("utime")?, ticks().context("stime")?);
+    of_ticks(user + system)
+}
+
+fn of_ticks(ticks: u64) -> Result<Duration> {
     let per_second = sysconf(SysconfVar::CLK_TCK)?.and_then(|ticks| u64::try_from(ticks).ok());
-    Ok(Duration::from_millis((user + system) * 1_000 / per_second.unwrap_or(100)))
+    Ok(Duration::from_millis(ticks * 1_000 / per_second.unwrap_or(100)))
+}
+
+/// Runs a measurement. Also returns the processor use of everything but these processes meanwhile, in percent
+/// of one core, including the time that a hypervisor has taken from this host.
+pub fn with_others<T>(own: &[Pid], measure: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+    let others = || {
+        let stat = fs::read_to_string("/proc/stat")?;
+        // The first line adds up all processors. Its fourth and fifth numbers are idle time.
+        let fields = stat.split_whitespace().skip(1).take(8).enumerate();
+        let busy = fields
+            .filter(|(index, _)| !matches!(index, 3 | 4))
+            .map(|(_, ticks)| ticks.parse::<u64>());
+        let own = own.iter().map(|pid| processor_time(*pid)).sum::<Result<Duration>>()?;
+        anyhow::Ok(of_ticks(busy.sum::<Result<_, _>>()?)?.as_secs_f64() - own.as_secs_f64())
+    };
+    let (before, started) = (others()?, launcher::clock::now());
+    let result = measure()?;
+    Ok((result, (others()? - before).max(0.0) / started.elapsed().as_secs_f64() * 100.0))
 }
 
 /// The largest resident memory of a machine in the current cluster, in MiB.

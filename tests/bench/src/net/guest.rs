@@ -36,6 +36,8 @@ pub(super) enum Guest<'a> {
     Linux(Option<&'a str>),
     /// Linux, which receives a TCP stream and sends its beginning to the sink at this address.
     LinuxTcp(&'a str),
+    /// Linux on a NIC without offloads, as the `source` or `sink` of an endless TCP stream.
+    LinuxStream(&'a str),
 }
 
 /// The backend of a machine's NIC.
@@ -53,7 +55,7 @@ impl Guest<'_> {
     pub(super) fn memory_mib(self) -> usize {
         match self {
             Guest::Ours(_) | Guest::Several(_) | Guest::Offloading(_) | Guest::Packed => 64,
-            Guest::Ringed(_) | Guest::Linux(_) | Guest::LinuxTcp(_) => 128,
+            Guest::Ringed(_) | Guest::Linux(_) | Guest::LinuxTcp(_) | Guest::LinuxStream(_) => 128,
         }
     }
 
@@ -88,6 +90,7 @@ pub(super) fn kernel(guest: Guest<'_>) -> Result<Vec<OsString>> {
         Guest::Linux(None) => (LINUX, Some(linux.into())),
         Guest::Linux(Some(to)) => (LINUX, Some(format!("{linux} to={to}"))),
         Guest::LinuxTcp(sink) => (LINUX, Some(format!("{linux} tcp={sink}"))),
+        Guest::LinuxStream(role) => (LINUX, Some(format!("{linux} stream={role}"))),
     };
     let mut words = vec!["-kernel".into(), target.join(kernel).into()];
     if kernel == LINUX {

@@ -1,8 +1,11 @@
 //! Virtio networking: packet rates, cost per packet and round-trip times.
 
 mod affinity;
+pub(super) mod captures;
 mod guest;
 pub(super) mod interop;
+mod linux;
+pub(super) mod losses;
 mod paths;
 pub(super) mod peers;
 pub(super) mod queues;
@@ -17,9 +20,10 @@ use std::time::Duration;
 use anyhow::Result;
 use harness::number;
 use launcher::clock;
+use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 
-use crate::figures::{Figures, median};
+use crate::figures::{Figures, median, percentile};
 use crate::{Arguments, meter};
 use rig::{Backend, Pace, Rig, mac};
 
@@ -97,8 +101,13 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
     };
     rig.learn_addresses()?;
     let before = rig.switch_work()?;
-    let pps = median_of_rounds(plan, |_| delivered(1))?;
-    figures.add("pps_64_delivered", pps, "1/s").at_least(1e6);
+    let own = [rig.machine(1)?, rig.machine(2)?, rig.switch()?];
+    let rounds = || (0..plan.rounds).map(|_| delivered(1)).collect::<Result<Vec<_>>>();
+    let (rates, others) = meter::with_others(&own, rounds)?;
+    figures.add("pps_64_delivered", median(&rates), "1/s").at_least(1e6);
+    figures.add("pps_64_delivered_min", percentile(&rates, 0.0), "1/s").at_least(1e6);
+    figures.add("pps_64_delivered_max", percentile(&rates, 100.0), "1/s");
+    figures.add("other_processes_percent", others, "%");
     let after = rig.switch_work()?;
     let calls = (after.1 - before.1) as f64 / (after.0 - before.0) as f64;
     figures.add("switch_calls_per_frame", calls, "").at_most(0.1);
@@ -116,11 +125,7 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
         figures.add("pps_64_zero_loss", number(&search, "zero_loss_pps")?, "1/s");
     }
 
-    figures.condition("echoes", format!("{}, one at a time, both machines polling", plan.echoes));
-    let echo = rig.measure(1, &format!("echo {to} count={}", plan.echoes))?;
-    let us = |name| number(&echo, name).map(|nanos| nanos / 1_000.0);
-    figures.add("rtt_us_p50", us("rtt_ns_p50")?, "us").at_most(20.0);
-    figures.add("rtt_us_p99", us("rtt_ns_p99")?, "us").at_most(100.0);
+    round_trips(&rig, plan, figures)?;
 
     rig.ask(2, "forward")?;
     let status = forward(&rig, plan, figures, ["packet_ns_p50", "packet_ns_p99"])?;
@@ -134,6 +139,30 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
+fn round_trips(rig: &Rig, plan: &Plan, figures: &mut Figures) -> Result<()> {
+    figures.condition("echoes", format!("{}, one at a time, both machines polling", plan.echoes));
+    let command = format!("echo {} count={}", mac(2), plan.echoes);
+    let echo = rig.measure(1, &command)?;
+    let us = |name| number(&echo, name).map(|nanos| nanos / 1_000.0);
+    figures.add("rtt_us_p50", us("rtt_ns_p50")?, "us").at_most(15.0);
+    figures.add("rtt_us_p99", us("rtt_ns_p99")?, "us").at_most(100.0);
+    figures.add("rtt_us_max", us("rtt_ns_max")?, "us");
+    figures.add("echoes_lost", number(&echo, "lost")?, "").at_most(0.0);
+
+    // A check of the method: a stall must show.
+    let receiver = rig.machine(2)?;
+    kill(receiver, Signal::SIGSTOP)?;
+    let echo = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_secs(1));
+            kill(receiver, Signal::SIGCONT)
+        });
+        rig.measure(1, &command)
+    })?;
+    figures.add("rtt_ms_max_paused_1_s", number(&echo, "rtt_ns_max")? / 1e6, "ms");
+    Ok(())
+}
+
 /// Adds the cost per frame on the second machine, which forwards frames, as two figures. Returns the
 /// machine's status.
 fn forward(
@@ -144,7 +173,7 @@ fn forward(
 ) -> Result<Value> {
     rig.measure(1, &format!("generate {} seconds={}", mac(2), plan.seconds))?;
     let status = rig.ask(2, "status")?;
-    figures.add(p50, number(&status, "packet_ns_p50")?, "ns").at_most(1e3);
+    figures.add(p50, number(&status, "packet_ns_p50")?, "ns").at_most(300.0);
     figures.add(p99, number(&status, "packet_ns_p99")?, "ns").at_most(1e3);
     Ok(status)
 }

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use harness::{TIMEOUT, number, wait};
-use launcher::clock;
+use anyhow::{Result, ensure};
+use harness::number;
 use launcher::cluster::network::Bridge;
 
 use super::rig::{Backend, Guest, Pace, Rig, SETTLES, mac};
-use super::{FULL, NOBODY, Plan, QUICK, rate_into_switch, testpmd};
+use super::{FULL, NOBODY, Plan, QUICK, linux, rate_into_switch, testpmd};
 use crate::figures::{Figures, median};
 use crate::{Arguments, checkout, meter};
 
@@ -145,25 +144,6 @@ fn delivered(rig: &Rig, plan: &Plan) -> Result<f64> {
 
 /// From one Linux guest to another through our switch.
 fn linux_through_switch(plan: &Plan) -> Result<f64> {
-    let mut rig = Rig::new()?;
-    rig.start_switch(2, Backend::VhostUser)?;
-    rig.start_machine(2, Guest::Linux(None), Backend::VhostUser)?;
-    rig.wait_for_output(2, "linux: ready")?;
-    rig.start_machine(1, Guest::Linux(Some(&mac(2))), Backend::VhostUser)?;
-    rig.wait_for_output(1, "linux: ready")?;
-    let (started, before) = (clock::now(), received(&rig)?);
-    std::thread::sleep(Duration::from_secs(plan.seconds));
-    Ok((received(&rig)? - before) / started.elapsed().as_secs_f64())
-}
-
-/// The number of frames in the next report of the second machine.
-fn received(rig: &Rig) -> Result<f64> {
-    let counts = |printed: &str| printed.matches("linux: received").count();
-    let before = counts(&rig.serial_log(2));
-    // The last report may be incomplete.
-    let has_reported = || Ok(counts(&rig.serial_log(2)) > before + 1);
-    wait::poll("the Linux guest reports", TIMEOUT, Duration::from_millis(20), has_reported)?;
-    let log = rig.serial_log(2);
-    let report = log.rsplit("linux: received").nth(1).unwrap_or_default();
-    report.trim().parse().with_context(|| format!("invalid report of the Linux guest: '{report}'"))
+    let rig = linux::pair(Guest::Linux(Some(&mac(2))), Guest::Linux(None))?;
+    linux::rate_of_receiver(&rig, plan)
 }

@@ -26,6 +26,19 @@ const BOOTS_WITHIN: Duration = Duration::from_secs(30);
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
 /// How long machines need to set up their rings before testpmd forwards frames.
 pub(super) const SETTLES: Duration = Duration::from_secs(2);
+/// QEMU's names of the offloads of a NIC.
+const OFFLOADS: [&str; 10] = [
+    "csum",
+    "guest_csum",
+    "host_tso4",
+    "host_tso6",
+    "host_ecn",
+    "host_ufo",
+    "guest_tso4",
+    "guest_tso6",
+    "guest_ecn",
+    "guest_ufo",
+];
 
 /// A switch, or a program that replaces it, and machines.
 pub(super) struct Rig {
@@ -240,6 +253,9 @@ impl Rig {
         if guest == Guest::Packed {
             nic += ",packed=on";
         }
+        if let Guest::LinuxStream(_) = guest {
+            nic.extend(OFFLOADS.map(|offload| format!(",{offload}=off")));
+        }
         nic += match (guest.processors(), backend) {
             (1, _) => "",
             // QEMU's own NIC supports receive-side scaling.
@@ -302,9 +318,14 @@ impl Rig {
         ports[number - 1]["statistics"]["frames_in"].as_u64().context("no counters for this port")
     }
 
+    /// Sends a command to the switch, and returns its answer.
+    pub(super) fn request(&self, request: &Request) -> Result<Value> {
+        Client::connect(&self.control())?.request(request)
+    }
+
     /// The switch's ports with their counters, in the order of the machines.
     pub(super) fn ports(&self) -> Result<Value> {
-        Ok(Client::connect(&self.control())?.request(&Request::Ports)?["ports"].take())
+        Ok(self.request(&Request::Ports)?["ports"].take())
     }
 
     /// The Linux bridge, if the set-up has one.
@@ -325,7 +346,7 @@ impl Rig {
     /// The number of frames from all machines, and of the switch's system calls for waiting and
     /// notifications.
     pub(super) fn switch_work(&self) -> Result<(u64, u64)> {
-        let answer = Client::connect(&self.control())?.request(&Request::Ports)?;
+        let answer = self.request(&Request::Ports)?;
         let ports = answer["ports"].as_array().context("no ports in the switch's answer")?;
         let sum = |name: &str| {
             ports.iter().filter_map(|port| port["statistics"][name].as_u64()).sum::<u64>()

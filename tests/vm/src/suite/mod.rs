@@ -131,8 +131,17 @@ fn other_nodes(node: u16) -> [u16; 2] {
 pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
 
 /// The tests that boot the packet generator.
-pub const WITH_GENERATOR: [&str; 7] =
-    ["packets", "queues", "virtio-user", "testpmd", "offloads", "rss", "linux"];
+pub const WITH_GENERATOR: [&str; 9] = [
+    "packets",
+    "tcp-loss",
+    "slow-capture",
+    "queues",
+    "virtio-user",
+    "testpmd",
+    "offloads",
+    "rss",
+    "linux",
+];
 
 /// All tests, with their time limits in seconds.
 pub const ALL: &[Test] = &[
@@ -144,6 +153,8 @@ pub const ALL: &[Test] = &[
     full("much-memory", 60, hypervisors::much_memory),
     full("lease-saved", 120, hypervisors::leader_saved),
     full("packets", 150, packets::arrive),
+    full("tcp-loss", 180, packets::losses),
+    full("slow-capture", 60, packets::captured),
     full("queues", 150, packets::queues),
     full("virtio-user", 120, interop::virtio_user),
     full("testpmd", 120, interop::testpmd),

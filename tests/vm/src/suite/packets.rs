@@ -13,6 +13,8 @@ const HANDED_OVER_MAX: f64 = 10.0;
 /// The maximum processor use of idle machines, in percent of a core. A processor that polls uses a whole
 /// core.
 const IDLE_PERCENT_MAX: f64 = 20.0;
+/// How much of its throughput a TCP stream keeps at 1 % loss. With timeouts of a second it kept 0.03.
+const LOSSY_SHARE_MIN: f64 = 0.15;
 
 /// Frames arrive, return, and are never copied by the machines. The rate is not checked, because it depends
 /// on the load of the host.
@@ -22,6 +24,25 @@ pub fn arrive(_: &mut World) -> Result<()> {
         ensure!(number(&figures, name)? > 0.0, "{name}: {figures}");
     }
     ensure!(figures["copied_bytes"] == 0.0, "bytes were copied: {figures}");
+    ensure!(number(&figures, "rtt_ms_max_paused_1_s")? > 500.0, "a pause does not show: {figures}");
+    Ok(())
+}
+
+/// A TCP stream that loses one frame in a hundred arrives completely, and does not spend its time waiting
+/// for timeouts.
+pub fn losses(_: &mut World) -> Result<()> {
+    require_file("target/peers/linux/kernel", "the Linux guest (scripts/peers/linux)")?;
+    let figures = bench(&["loss", "--quick", "--json"])?;
+    let rate = |loss: u16| number(&figures, &format!("loss_{loss}_per_mille_mbit"));
+    ensure!(rate(10)? >= rate(0)? * LOSSY_SHARE_MIN, "losses stall the stream: {figures}");
+    Ok(())
+}
+
+/// Captures that cannot keep up with the traffic account for every frame, which the benchmark checks, and
+/// keep their disks busy.
+pub fn captured(_: &mut World) -> Result<()> {
+    let figures = bench(&["capture", "--quick", "--json"])?;
+    ensure!(number(&figures, "written_of_disk_rate_percent")? > 50.0, "{figures}");
     Ok(())
 }
 
