@@ -1,6 +1,5 @@
 //! Other networks, virtqueue formats and machine types than the defaults.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -40,17 +39,21 @@ pub fn microvm(world: &mut World) -> Result<()> {
     survives_its_leader(&cluster)
 }
 
-/// A Linux bridge in a network namespace.
+/// A Linux bridge in a network namespace, which a cluster of the same name in another state directory leaves
+/// alone.
 pub fn bridge(world: &mut World) -> Result<()> {
     require_root()?;
     require(program::is_installed("ip"), "the command 'ip'")?;
     let cluster = world.boot(&["--net", "bridge"])?;
+    let state = world.folder.join("state");
+    let namesake = |words: &[&str]| program::run(cluster.command(words).arg("--state").arg(&state));
+    let ports = (world.cluster()?.resp_port(1) - 1).to_string();
+    let started = namesake(&["up", "--net", "bridge", "--nodes", "1", "--port-base", &ports]);
+    namesake(&["down", "--wipe"]).and(started)?;
     survives_its_leader(&cluster)?;
     cluster.fails(&["partition", "1|2,3"], &["--net bridge"])?;
     cluster.run(&["down"])?;
-    let namespace = Path::new("/run/netns").join(format!("coterie-{}", cluster.name));
-    ensure!(!namespace.exists(), "'down' has left {}", namespace.display());
-    Ok(())
+    has_no_namespace(&cluster)
 }
 
 /// The cluster's own Open vSwitch with DPDK, which also supports packed virtqueues.
@@ -64,8 +67,12 @@ pub fn ovs(world: &mut World) -> Result<()> {
     are_packed(&cluster, &[1, 2, 3])?;
     cluster.expect(&[1, 2, 3], "x", "after")?;
     cluster.run(&["down"])?;
-    let namespace = Path::new("/run/netns").join(format!("coterie-{}", cluster.name));
-    ensure!(!namespace.exists(), "'down' has left {}", namespace.display());
+    has_no_namespace(&cluster)
+}
+
+fn has_no_namespace(cluster: &Cluster) -> Result<()> {
+    let namespaces = program::run(Command::new("ip").args(["netns", "list"]))?;
+    ensure!(!namespaces.contains(&cluster.name), "'down' has left a namespace: {namespaces}");
     Ok(())
 }
 
@@ -81,6 +88,7 @@ fn require_ovs() -> Result<()> {
 pub fn shared_ovs(world: &mut World) -> Result<()> {
     require_ovs()?;
     let database = world.boot(&["--net", "ovs", "--nodes", "1"])?.folder().join("ovs/db.sock");
+    let database = database.canonicalize()?;
     let control = |words: &[&str]| {
         program::run(
             Command::new("ovs-vsctl").arg(format!("--db=unix:{}", database.display())).args(words),

@@ -9,9 +9,12 @@ use nix::sched::{CloneFlags, setns};
 
 use crate::cluster::state::Description;
 
-/// The name of a cluster's namespace.
+/// The name of a cluster's namespace. It has the ID, because clusters in different state directories can
+/// have the same name. A cluster that a release has started keeps its namespace until `down`.
 pub(super) fn name(description: &Description) -> String {
-    format!("coterie-{}", description.name)
+    let released = format!("coterie-{}", description.name);
+    let own = format!("{released}.{}", description.id);
+    if file(&released).exists() && !file(&own).exists() { released } else { own }
 }
 
 fn file(name: &str) -> PathBuf {
