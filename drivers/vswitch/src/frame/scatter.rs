@@ -1,7 +1,7 @@
 //! Memory in pieces.
 
-use heapless::Vec as Pieces;
-use vm_memory::VolatileSlice;
+use arrayvec::ArrayVec;
+use vm_memory::{VolatileMemory, VolatileSlice};
 
 /// In how many pieces a frame may be: a large one in receive buffers of 1526 bytes, the shortest that a NIC
 /// may have, is in 43; Linux sends at most 17, its headers, and the NIC's.
@@ -12,7 +12,7 @@ pub const PIECES_MAX: usize = 64;
 /// Whoever owns the memory may write to it at any time: what was read once may read differently next time.
 #[derive(Debug, Default)]
 pub struct Scatter<'m> {
-    pieces: Pieces<VolatileSlice<'m>, PIECES_MAX>,
+    pieces: ArrayVec<VolatileSlice<'m>, PIECES_MAX>,
     /// The pieces before this one are used up.
     first: usize,
     length: usize,
@@ -23,7 +23,7 @@ impl<'m> Scatter<'m> {
     #[must_use]
     pub fn push(&mut self, piece: VolatileSlice<'m>) -> Option<()> {
         let length = self.length.checked_add(piece.len())?;
-        self.pieces.push(piece).ok()?;
+        self.pieces.try_push(piece).ok()?;
         self.length = length;
         Some(())
     }
@@ -50,6 +50,13 @@ impl<'m> Scatter<'m> {
 
     /// Reads the front, and leaves it.
     pub fn peek<const N: usize>(&self) -> Option<[u8; N]> {
+        // The usual case stays in registers. Reading what `memcpy` has just written waits for all earlier
+        // writes, and those of the last frame are on their way to another processor.
+        if N <= size_of::<u128>()
+            && let Ok(front) = self.rest().first()?.get_ref::<u128>(0)
+        {
+            return front.load().to_ne_bytes().first_chunk().copied();
+        }
         let mut bytes = [0; N];
         let mut count = 0;
         for piece in self.rest() {

@@ -93,6 +93,18 @@ impl Memory {
         self.piece(address, bytes).filter(|piece| piece.len() == bytes)
     }
 
+    /// Starts to load the cache line at this address of the machine, if it is in its memory.
+    pub(super) fn prefetch(&self, address: u64) {
+        #[cfg(target_arch = "x86_64")]
+        if let Some(piece) = self.piece(address, 1) {
+            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+            // SAFETY: a hint, which cannot fault; all such processors have the instruction.
+            unsafe { _mm_prefetch::<_MM_HINT_T0>(piece.ptr_guard().as_ptr().cast()) };
+        }
+        #[cfg(not(target_arch = "x86_64"))]
+        let _ = address;
+    }
+
     /// An address in the hypervisor's address space, as one in the machine's.
     pub(super) fn to_guest(&self, user: u64) -> Option<u64> {
         let holds = |region: &&Region| user.wrapping_sub(region.user) < region.bytes;

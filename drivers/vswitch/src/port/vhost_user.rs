@@ -5,7 +5,7 @@ mod nic;
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use vhost::vhost_user::{BackendReqHandler, Error, VhostUserBackendReqHandlerMut};
 
@@ -30,7 +30,10 @@ const ANSWERS_MAX_BYTES: usize = 16 * 1024;
 pub(super) struct Session {
     handler: BackendReqHandler<Mutex<Nic>>,
     socket: UnixStream,
-    nic: Arc<Mutex<Nic>>,
+    nic: Box<Nic>,
+    /// The handler's NIC, which is ours during a request, and unused otherwise. The handler requires a lock,
+    /// and releasing one after each frame would wait for the frame to reach the machine's memory.
+    of_handler: Arc<Mutex<Nic>>,
 }
 
 impl std::fmt::Debug for Session {
@@ -43,14 +46,14 @@ impl Session {
     pub(super) fn new(socket: UnixStream, watch: Watch) -> std::result::Result<Session, Unplug> {
         socket.set_nonblocking(false)?;
         watch.add(socket.as_raw_fd(), Source::Session)?;
-        let nic = Arc::new(Mutex::new(Nic::new(watch)));
-        let handler = BackendReqHandler::from_stream(socket.try_clone()?, nic.clone());
-        Ok(Session { handler, socket, nic })
+        let of_handler = Arc::new(Mutex::new(Nic::new(watch.clone())));
+        let handler = BackendReqHandler::from_stream(socket.try_clone()?, of_handler.clone());
+        Ok(Session { handler, socket, nic: Box::new(Nic::new(watch)), of_handler })
     }
 
-    /// The handler requires a lock. With a single thread it is always free.
-    fn nic(&self) -> MutexGuard<'_, Nic> {
-        self.nic.lock().expect("nothing panics with the lock held")
+    fn swap_nics(&mut self) {
+        let mut other = self.of_handler.lock().expect("nothing panics with the lock held");
+        std::mem::swap(&mut *self.nic, &mut other);
     }
 
     /// The handler blocks until a message is complete and its reply is written, which would block the whole
@@ -86,7 +89,7 @@ impl Session {
             u32::from_ne_bytes(message[from..from + 4].try_into().expect("four bytes"))
         };
         let (index, is_enabled) = (word(MESSAGE_HEADER_BYTES), word(MESSAGE_HEADER_BYTES + 4) == 1);
-        let result = self.nic().set_vring_enable(index, is_enabled);
+        let result = self.nic.set_vring_enable(index, is_enabled);
         if flags & FLAG_NEED_REPLY != 0 {
             let status = u64::from(result.is_err());
             let header = [SET_VRING_ENABLE, FLAG_VERSION | FLAG_REPLY, 8].map(u32::to_ne_bytes);
@@ -99,7 +102,10 @@ impl Session {
         if let [SET_VRING_ENABLE, flags, 8] = self.check_message()? {
             return self.take_ring_enable(flags);
         }
-        match self.handler.handle_request() {
+        self.swap_nics();
+        let result = self.handler.handle_request();
+        self.swap_nics();
+        match result {
             // A started ring may already contain frames.
             Ok(()) => Ok(true),
             Err(Error::Disconnected | Error::SocketBroken(_)) => Err(Unplug::Left),
@@ -114,7 +120,7 @@ impl Session {
 
     /// Handles a notification. The port is polled from now on.
     pub(super) fn handle_kick(&mut self, queue: u8) {
-        if let Some(kicked) = self.nic().queue(queue.into()) {
+        if let Some(kicked) = self.nic.queue(queue.into()) {
             kicked.quiet();
         }
     }
@@ -126,13 +132,13 @@ impl Session {
         statistics: &mut Statistics,
         forward: impl FnMut(&Packet<'_, '_>, &mut Statistics),
     ) -> std::result::Result<bool, Unplug> {
-        self.nic().receive(statistics, forward)
+        self.nic.receive(statistics, forward)
     }
 
     /// Enables notifications. Returns true if there are frames already.
     pub(super) fn arm(&mut self) -> std::result::Result<bool, Unplug> {
         let mut has_something = false;
-        for pair in &mut self.nic().pairs {
+        for pair in &mut self.nic.pairs {
             has_something |= pair.arm()?;
         }
         Ok(has_something)
@@ -140,7 +146,7 @@ impl Session {
 
     /// Whether the machine accepts a packet with pending offloads.
     pub(super) fn accepts(&self, header: &Header) -> bool {
-        self.nic().accepts(header)
+        self.nic.accepts(header)
     }
 
     /// Delivers a frame. Returns true if it waits for a receive buffer.
@@ -149,17 +155,17 @@ impl Session {
         packet: &Packet<'_, '_>,
         statistics: &mut Statistics,
     ) -> std::result::Result<bool, Unplug> {
-        self.nic().send(packet, statistics)
+        self.nic.send(packet, statistics)
     }
 
     /// Notifies the machine of changes to its rings.
     pub(super) fn flush(&mut self, statistics: &mut Statistics) {
-        self.nic().flush(statistics);
+        self.nic.flush(statistics);
     }
 
     /// Whether part of the machine's memory was truncated.
     pub(super) fn has_lost_memory(&self) -> bool {
-        self.nic().has_lost_memory()
+        self.nic.has_lost_memory()
     }
 }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Switch;
 use super::polling::{FRAMES_WITH_REPLIES_MAX, NAP_AFTER_FRAMES, RECHECK_AFTER, RECHECKS};
-use crate::BURST_FRAMES;
 use crate::fabric::{Delivery, Destination, PortId};
 use crate::frame::{Packet, Stored, with_packet};
 use crate::port::PortKind;
@@ -122,7 +121,7 @@ impl Switch {
     /// Whether to sleep briefly: frames arrive in bulk on an overcommitted host, and the machines need to
     /// run.
     pub(super) fn should_nap(&self, frames: usize) -> bool {
-        self.is_overcommitted && (NAP_AFTER_FRAMES..BURST_FRAMES).contains(&frames)
+        self.is_overcommitted && frames >= NAP_AFTER_FRAMES
     }
 
     fn forward(&mut self, from: PortId, packet: &Packet<'_, '_>, statistics: &mut Statistics) {

@@ -19,7 +19,7 @@ use crate::control::ControlSocket;
 use crate::fabric::{AddressTable, DelayQueue, Faults, MacAddress, PortId};
 use crate::frame::Completer;
 use crate::port::{Port, PortKind, Watch};
-use polling::NAP;
+use polling::nap_after;
 use ports::Ports;
 
 /// In the 64 bits of an `epoll` event the lowest 48 belong to a port. These mark the other sources.
@@ -153,7 +153,7 @@ impl Switch {
             self.flush();
             if self.should_nap(frames) {
                 self.naps += 1;
-                std::thread::sleep(NAP);
+                std::thread::sleep(nap_after(self.clock.now() - self.now));
             }
         }
         self.finish_captures();

@@ -14,9 +14,11 @@ const PREVIOUS_WEIGHT: u32 = 7;
 /// On an overcommitted host, polling takes the processor from the machine that is polled. Ports are not
 /// polled there. When a loop iteration has moved at least this many frames …
 pub(super) const NAP_AFTER_FRAMES: usize = 16;
-/// … the switch sleeps this long instead, so that the machines can run: a notification for each burst would
-/// cost more.
-pub(super) const NAP: Duration = Duration::from_micros(50);
+/// … the switch sleeps at least this long instead, so that the machines can run: a notification for each
+/// burst would cost more.
+const NAP_MIN: Duration = Duration::from_micros(60);
+/// An iteration that asks for more was interrupted, and has not used the processor for all of its time.
+const NAP_MAX: Duration = Duration::from_micros(200);
 
 /// One exception: a machine that was just given a frame may run on a processor of its own and reply within
 /// this time. Polling for the reply is then cheaper than a notification. A machine that needs our processor
@@ -37,6 +39,13 @@ pub(super) const FRAMES_WITH_REPLIES_MAX: usize = 4;
 pub(super) const RECHECK_AFTER: Duration = Duration::from_millis(5);
 /// How many such checks follow.
 pub(super) const RECHECKS: u8 = 2;
+
+/// How long to sleep after an iteration that took this long. Linux lets a thread that wakes preempt a polling
+/// machine only if it has used less than half of their processor. Otherwise the switch waits for the next
+/// tick, up to 4 ms, and all traffic with it. The margin is for the context switches.
+pub(super) fn nap_after(work: Duration) -> Duration {
+    (work * 4 / 3).clamp(NAP_MIN, NAP_MAX)
+}
 
 /// What is known about the timing of one port's machine.
 #[derive(Clone, Copy, Debug)]
@@ -160,6 +169,13 @@ mod tests {
         // It has a processor of its own again.
         let (polled, seen) = replies(&mut polling, 4 * start, 1_000, soon);
         assert!(polled >= 700 && seen == polled, "{polled} polled, {seen} seen");
+    }
+
+    #[test]
+    fn a_nap_is_longer_than_the_work_before_it_but_bounded() {
+        let naps =
+            [0, 90, 4_000].map(|micros| nap_after(Duration::from_micros(micros)).as_micros());
+        assert_eq!(naps, [60, 120, 200]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Room for a frame in a receive ring: one chain, or as many as it takes where buffers are merged
 //! (Virtio 1.3, section 5.1.6.3.2).
 
-use heapless::Vec as Chains;
+use arrayvec::ArrayVec;
 
 use super::chain::{self, Access};
 use super::cursor::Cursor;
@@ -20,7 +20,7 @@ struct Chain {
 /// Chains that were taken for a frame.
 #[derive(Debug, Default)]
 pub(super) struct Room<'m> {
-    chains: Chains<Chain, PIECES_MAX>,
+    chains: ArrayVec<Chain, PIECES_MAX>,
     memory: Scatter<'m>,
     /// Part of it cannot be written to.
     is_bad: bool,
@@ -55,7 +55,7 @@ impl<'m> Room<'m> {
                 chain::gather(&mapped.memory, shared, head, Access::Write, &mut self.memory);
             self.is_bad |= gathered.is_none();
             let chain = Chain { head, room: self.memory.len() - had };
-            self.chains.push(chain).expect("there was room for it");
+            self.chains.push(chain);
             let is_enough = self.memory.len() >= bytes;
             if is_enough || self.is_bad || !is_mergeable {
                 return Ok(true);

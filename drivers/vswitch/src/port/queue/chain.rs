@@ -9,6 +9,7 @@ use crate::port::memory::Memory;
 const NEXT: u16 = 1;
 const WRITE: u16 = 2;
 const INDIRECT: u16 = 4;
+const CACHE_LINE_BYTES: u64 = 64;
 
 /// A table of descriptors may have as many as a chain: 2^16 of the ring, or what fits one buffer.
 const TABLE_MAX: usize = 1 << 16;
@@ -44,6 +45,16 @@ pub(super) fn gather<'m>(
     let table = memory.whole(first.address, bytes).filter(|_| is_table)?;
     let first = descriptor(&table, 0).filter(|first| first.flags & INDIRECT == 0)?;
     follow(memory, &table, first, access, scatter)
+}
+
+/// Starts to load the beginning of the chain at `head` into the cache. The machine has written it on another
+/// processor, and waiting for that took longer than forwarding the frame.
+pub(super) fn prefetch(memory: &Memory, ring: &Shared<'_>, head: u16) {
+    if let Some(first) = descriptor(&ring.descriptors, head) {
+        memory.prefetch(first.address);
+        // The NIC's header may end where a cache line does.
+        memory.prefetch(first.address.wrapping_add(CACHE_LINE_BYTES));
+    }
 }
 
 fn descriptor(table: &VolatileSlice<'_>, index: u16) -> Option<Descriptor> {

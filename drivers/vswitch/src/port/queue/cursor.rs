@@ -3,6 +3,9 @@
 use super::shared::Shared;
 use crate::port::Unplug;
 
+/// So many frames take about as long as a cache miss with its page walk.
+const LOOK_AHEAD: u16 = 4;
+
 /// Indices, which wrap.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor {
@@ -62,6 +65,11 @@ impl Cursor {
         }
         self.next_available = self.next_available.wrapping_add(1);
         Ok(head)
+    }
+
+    /// The first descriptor of a chain some places behind the next one. It may be stale or invalid.
+    pub(super) fn upcoming(&self, shared: &Shared<'_>) -> u16 {
+        shared.head(self.next_available.wrapping_add(LOOK_AHEAD))
     }
 
     /// Adds a chain to the used ring. The machine sees it after [`Cursor::publish`].

@@ -192,6 +192,7 @@ impl Queue {
         cursor.disarm(shared);
         let mut scatter = Scatter::default();
         for _ in 0..usize::from(offered).min(BURST_FRAMES) {
+            chain::prefetch(&mapped.memory, shared, cursor.upcoming(shared));
             let head = cursor.take(shared)?;
             scatter.clear();
             match chain::gather(&mapped.memory, shared, head, Access::Read, &mut scatter) {
@@ -218,6 +219,7 @@ impl Queue {
         if !room.take(length, is_mergeable, mapped, cursor)? {
             return Ok(Given::NoBuffer);
         }
+        chain::prefetch(&mapped.memory, mapped.shared(), cursor.upcoming(mapped.shared()));
         if room.write(packet, mapped.shared(), cursor) {
             statistics.frames_out += 1;
             statistics.bytes_out += packet.len() as u64;
