@@ -27,7 +27,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("serde_path_to_error", "sched meshconfig"),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
-    ("smoltcp", "smoltcp-patched net netio pktgen gateway"),
+    ("smoltcp", "net netio pktgen gateway smoltcp-patched"),
     ("spin", "pool base crypto platform pktgen telemetry"),
     ("talc", "heap"),
     ("time", "platform"),
@@ -200,7 +200,7 @@ mod tests {
         assert_one(
             &found,
             "apps/kv/Cargo.toml:4",
-            "only net, netio, pktgen, gateway may name 'smoltcp'",
+            "only net, netio, pktgen, gateway, smoltcp-patched may name 'smoltcp'",
         );
     }
 
