@@ -11,8 +11,8 @@ use launcher::clock;
 use nix::sys::stat::Mode;
 use vswitch::control::Request;
 
-use super::rig::{Backend, Pace, Rig, mac};
-use super::{FULL, Plan, QUICK};
+use super::rig::{Backend, Pace, Rig};
+use super::{FULL, Plan, QUICK, delivered};
 use crate::Arguments;
 use crate::figures::{Figures, median, percentile};
 
@@ -42,11 +42,6 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.add("captured_to_plain_ratio_max", percentile(&ratios, 100.0), "");
     figures.add("written_of_disk_rate_percent", median(&shares) * 100.0, "%").at_least(80.0);
     Ok(())
-}
-
-fn delivered(rig: &Rig, plan: &Plan) -> Result<f64> {
-    let command = format!("generate {} seconds={}", mac(2), plan.seconds);
-    number(&rig.measure(1, &command)?, "delivered_pps")
 }
 
 /// Frames per second, and the share of its rate that the less busy disk was given.

@@ -90,6 +90,12 @@ fn rate_into_switch(rig: &Rig, plan: &Plan) -> Result<f64> {
     Ok(frames as f64 / started.elapsed().as_secs_f64())
 }
 
+/// The packet rate that the second machine receives from the first.
+fn delivered(rig: &Rig, plan: &Plan) -> Result<f64> {
+    let command = format!("generate {} seconds={}", mac(2), plan.seconds);
+    number(&rig.measure(1, &command)?, "delivered_pps")
+}
+
 /// One machine sends to another, which counts, echoes or forwards the frames.
 fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
     let rig = Rig::with_machines(2, Pace::Free, Backend::VhostUser)?;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::number;
 use launcher::cluster::network::Bridge;
 
 use super::rig::{Backend, Guest, Pace, Rig, SETTLES, mac};
@@ -135,11 +134,10 @@ fn through_switch(plan: &Plan, backend: Backend) -> Result<f64> {
     delivered(&rig, plan)
 }
 
-/// The packet rate that the second machine receives from the first.
+/// The delivered rate of a new set-up, which must learn the addresses first.
 fn delivered(rig: &Rig, plan: &Plan) -> Result<f64> {
     rig.learn_addresses()?;
-    let command = format!("generate {} seconds={}", mac(2), plan.seconds);
-    number(&rig.measure(1, &command)?, "delivered_pps")
+    super::delivered(rig, plan)
 }
 
 /// From one Linux guest to another through our switch.
