@@ -22,11 +22,13 @@ impl Returns {
         let (pool, base) = buffer.into_parts();
         let is_same = self.pool.as_ref().is_some_and(|own| own.is_same(&pool));
         if !is_same {
+            core::hint::cold_path();
             self.give_back();
             self.pool = Some(pool);
         }
         self.bases.push(base).expect("it is never full here");
         if self.bases.is_full() {
+            core::hint::cold_path();
             self.give_back();
         }
     }

@@ -65,17 +65,22 @@ impl Receiver {
             self.agreement.is_received_plain(),
             "offloads for received packets were negotiated"
         );
-        let (mut frames, mut bytes, mut bad_length) = (0, 0, 0);
-        let result = self.queue.pop_burst(frames_max, |completion| {
-            let Some(frame) = frame_of(completion) else {
-                bad_length += 1;
-                return false;
-            };
-            frames += 1;
-            bytes += frame.len() as u64;
-            receive(frame);
-            true
-        });
+        let (before, mut bytes, mut bad_length) = (self.queue.outstanding(), 0, 0);
+        let result = self.queue.pop_burst(
+            frames_max,
+            #[inline(always)]
+            |completion| {
+                let Some(frame) = frame_of(completion) else {
+                    core::hint::cold_path();
+                    bad_length += 1;
+                    return false;
+                };
+                bytes += frame.len() as u64;
+                receive(frame);
+                true
+            },
+        );
+        let frames = u64::from(before - self.queue.outstanding()) - bad_length;
         self.statistics.received_frames += frames;
         self.statistics.received_bytes += bytes;
         self.statistics.receive_bad_length += bad_length;

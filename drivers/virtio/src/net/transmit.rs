@@ -71,13 +71,12 @@ impl Transmitter {
 
     fn reclaim_completed(&mut self) -> Result<usize, QueueError> {
         let mut returns = Returns::default();
-        let mut reclaimed = 0;
+        let before = self.queue.outstanding();
         self.queue.pop_burst(usize::MAX, |completion| {
             returns.push(completion.token);
-            reclaimed += 1;
             true
         })?;
-        Ok(reclaimed)
+        Ok((before - self.queue.outstanding()).into())
     }
 
     /// Adds frames to the ring while there is space. The NIC does not see them before
@@ -129,7 +128,10 @@ impl Transmitter {
         let chains = core::iter::from_fn(|| {
             loop {
                 let item = waiting.pop_front()?;
-                let Some(frame) = prepare(used, item) else { continue };
+                let Some(frame) = prepare(used, item) else {
+                    core::hint::cold_path();
+                    continue;
+                };
                 bytes += frame.len();
                 let (address, length) = (frame.device_address(), frame.len() as u32);
                 let segment = Segment { address, length, direction: Direction::DeviceReads };
@@ -184,8 +186,9 @@ fn pad(frame: &mut Frame) -> bool {
     if frame.headroom() < HEADER_BYTES {
         return false;
     }
-    let missing = FRAME_BYTES_MIN.saturating_sub(frame.len());
-    if missing > 0 {
+    if frame.len() < FRAME_BYTES_MIN {
+        core::hint::cold_path();
+        let missing = FRAME_BYTES_MIN - frame.len();
         if frame.is_empty() || frame.tailroom() < missing {
             return false;
         }

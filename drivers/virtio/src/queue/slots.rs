@@ -248,9 +248,10 @@ impl FreeList {
     }
 }
 
-/// The last slot of a chain. A separate function, because chains in bursts have only one.
-#[inline(never)]
+/// The last slot of a chain. Chains in bursts have only one; a call would cost their loops registers.
+#[inline]
 fn last_of_chain<T>(slots: &mut [Slot<T>], first: u16, descriptors: u16) -> &mut Slot<T> {
+    core::hint::cold_path();
     let mut last = first;
     for _ in 1..descriptors {
         last = slots[usize::from(last)].next;

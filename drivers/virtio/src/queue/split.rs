@@ -149,7 +149,13 @@ impl SplitQueue {
             && let announced @ 1.. = self.look(slots)?
         {
             let count = missing.min(usize::from(announced)) as u16;
-            self.pop_announced(slots, count, |it| missing -= usize::from(take(it)))?;
+            missing -= usize::from(count);
+            self.pop_announced(
+                slots,
+                count,
+                #[inline(always)]
+                |it| missing += usize::from(!take(it)),
+            )?;
         }
         Ok(())
     }

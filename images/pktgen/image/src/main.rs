@@ -17,7 +17,7 @@ use net::device::{FrameDevice, Offloads};
 use pktgen::nic::Nic;
 use pktgen::settings::{Offloading, Settings};
 use pktgen::tcp::Tcp;
-use pktgen::worker::Seed;
+use pktgen::worker::{Role, Seed};
 use pktgen::{BURST, Worker};
 use platform::clock::Clock;
 use platform::devices::{self, DiscoveryError};
@@ -172,12 +172,20 @@ fn receive<T: Transport>(
     now: Instant,
 ) -> usize {
     match offloading {
+        Offloading::None if worker.role() == Role::Forwarder => forward(nic, worker),
         Offloading::None => nic.receive_burst(BURST, |frame| worker.handle_frame(frame, now)),
         Offloading::Checksums | Offloading::All => nic.receive_packets(BURST, |packet| {
             let is_verified = packet.checksum != Checksum::Unknown;
             worker.handle_packet(packet.frames, is_verified, now);
         }),
     }
+}
+
+/// A function of its own, so that its loop has all registers: QEMU translates each access to the stack into ten
+/// instructions.
+#[inline(never)]
+fn forward<T: Transport>(nic: &mut VirtioNet<T>, worker: &mut Worker) -> usize {
+    nic.receive_burst(BURST, |frame| worker.forward(frame))
 }
 
 /// Transmits the frames of the worker, and then those of TCP.

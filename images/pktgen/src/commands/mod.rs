@@ -243,11 +243,10 @@ fn result(finished: &Finished, worker: &Worker) -> Result<Report, String> {
             .with("rtt_ns_p99", u64::from(spans.p99_ns))
             .with("rtt_ns_max", spans.max_ns),
     };
-    let costs = worker.costs();
     Ok(Report::Record(
         record
-            .with("packet_ns_p50", costs.map(|(p50, _)| u64::from(p50 / 10)))
-            .with("packet_ns_p99", costs.map(|(_, p99)| u64::from(p99 / 10))),
+            .with("packet_ns_p50", worker.cost_ns(500))
+            .with("packet_ns_p99", worker.cost_ns(990)),
     ))
 }
 

@@ -16,7 +16,7 @@ pub(super) fn all(worker: &Worker) -> Report {
     let reports = worker.reports();
     let counters = reports.iter().fold(Counters::default(), |sum, it| sum + it.counters);
     let meter = group::heard_last(&reports);
-    let (arrivals, costs) = (meter.arrivals(), worker.costs());
+    let arrivals = meter.arrivals();
     let sum = |of: fn(&PoolStatistics) -> u64| reports.iter().map(|it| of(&it.pool)).sum::<u64>();
     Report::Record(
         Record::default()
@@ -34,8 +34,8 @@ pub(super) fn all(worker: &Worker) -> Report {
             .with("run_duplicates", arrivals.duplicates)
             .with("run_pps", arrivals.per_second() as u64)
             .with("flows", reports.iter().map(|it| it.flows).sum::<Option<usize>>())
-            .with("packet_ns_p50", costs.map(|(p50, _)| u64::from(p50 / 10)))
-            .with("packet_ns_p99", costs.map(|(_, p99)| u64::from(p99 / 10)))
+            .with("packet_ns_p50", worker.cost_ns(500))
+            .with("packet_ns_p99", worker.cost_ns(990))
             .with("receive_ring", u64::from(worker.nic().statistics.receive_ring))
             .with("transmit_ring", u64::from(worker.nic().statistics.transmit_ring))
             .with("buffers", sum(|pool| pool.buffers as u64))

@@ -58,8 +58,7 @@ impl Worker {
     /// Discards the previous result.
     pub(super) fn forget(&mut self) {
         self.finished = None;
-        self.costs.clear();
-        self.next_cost = 0;
+        *self.costs = super::NO_COSTS;
     }
 
     pub(super) fn begin_trial(&mut self, plan: &Plan, run: u32, now: Instant) {

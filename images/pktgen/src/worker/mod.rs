@@ -3,12 +3,13 @@
 mod jobs;
 mod together;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Add;
 
 use base::{Duration, Instant};
+use histogram::Histogram;
 use netio::{FlowKey, FlowTable, Outgoing};
 use pool::{Frame, FrameChain, Pool, Returns};
 
@@ -30,12 +31,14 @@ const AWAKE_FOR: Duration = Duration::from_millis(20);
 /// The same while TCP is connected: if there are fewer processors than machines, polling for an answer takes
 /// the processor from the machine that has to answer.
 const AWAKE_FOR_TCP: Duration = Duration::from_micros(50);
-/// Number of full bursts whose cost is recorded.
-const COSTS_MAX: usize = 4096;
 /// Offset of the IPv4 addresses and ports in a test frame.
 const FLOW: core::ops::Range<usize> = 26..38;
 /// A flow without frames expires after this time.
 const FLOW_IDLE: Duration = Duration::from_secs(10);
+
+/// Up to 2 ms.
+type Costs = Histogram<[u32; 64], 16>;
+const NO_COSTS: Costs = Histogram([[0; _]; _]);
 
 /// How received frames are handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,9 +125,8 @@ pub struct Worker {
     nic: Nic,
     outgoing: VecDeque<Frame>,
     awake_until: Instant,
-    /// Cost per frame of full bursts, in tenths of a nanosecond; the oldest ones are overwritten.
-    costs: Vec<u32>,
-    next_cost: usize,
+    /// Nanoseconds per frame in all full bursts since the role was set, to within 2 %.
+    costs: Box<Costs>,
 }
 
 impl Worker {
@@ -153,8 +155,7 @@ impl Worker {
             nic: Nic::default(),
             outgoing: VecDeque::with_capacity(4 * BURST),
             awake_until: Instant::default(),
-            costs: Vec::with_capacity(COSTS_MAX),
-            next_cost: 0,
+            costs: Box::new(NO_COSTS),
         }
     }
 
@@ -178,17 +179,23 @@ impl Worker {
 
     #[inline]
     fn handle(&mut self, frame: Frame, is_verified: bool, now: Instant) {
-        self.counters.received += 1;
-        // Forwarding is short, and inlined.
         match self.role {
-            Role::Forwarder => self.send_back(frame),
+            Role::Forwarder => self.forward(frame),
             Role::Sink | Role::FlowSink => self.take(frame, is_verified, now),
         }
+    }
+
+    /// Handles a received frame as [`Role::Forwarder`] does, for loops that check the role once per burst.
+    #[inline]
+    pub fn forward(&mut self, frame: Frame) {
+        self.counters.received += 1;
+        self.send_back(frame);
     }
 
     /// Handles a frame as a sink.
     #[inline(never)]
     fn take(&mut self, frame: Frame, is_verified: bool, now: Instant) {
+        self.counters.received += 1;
         if self.role == Role::FlowSink {
             self.account(&frame, now);
         }
@@ -312,15 +319,9 @@ impl Worker {
             let awake_for = if self.tcp.is_connected() { AWAKE_FOR_TCP } else { AWAKE_FOR };
             self.awake_until = now + awake_for;
         }
-        if frames != BURST {
-            return;
+        if frames == BURST {
+            self.costs.record(span.as_nanos() / BURST as u64, 1);
         }
-        let tenths = u32::try_from(span.as_nanos() * 10 / BURST as u64).unwrap_or(u32::MAX);
-        match self.costs.get_mut(self.next_cost) {
-            Some(cost) => *cost = tenths,
-            None => self.costs.push(tenths),
-        }
-        self.next_cost = (self.next_cost + 1) % COSTS_MAX;
     }
 
     /// Whether to poll again immediately, instead of sleeping until something is received.
@@ -328,12 +329,9 @@ impl Worker {
         self.job.is_some() || !self.outgoing.is_empty() || now < self.awake_until
     }
 
-    /// Cost per frame of full bursts, median and 99th percentile, in tenths of a nanosecond.
-    pub fn costs(&self) -> Option<(u32, u32)> {
-        let mut sorted = self.costs.clone();
-        sorted.sort_unstable();
-        let rank = |percent: usize| sorted.get((sorted.len() * percent).div_ceil(100).max(1) - 1);
-        rank(50).copied().zip(rank(99).copied())
+    /// The nanoseconds per frame that `per_mille` of 1000 full bursts have not exceeded; never too low.
+    pub fn cost_ns(&self, per_mille: u64) -> Option<u64> {
+        self.costs.quantile(per_mille).map(|bucket| bucket.high)
     }
 
     fn take_role(&mut self, role: Role) {
@@ -341,8 +339,7 @@ impl Worker {
         self.flows =
             (role == Role::FlowSink).then(|| FlowTable::new(self.hash_key, FLOW_IDLE.as_nanos()));
         self.counters = Counters::default();
-        self.costs.clear();
-        self.next_cost = 0;
+        *self.costs = NO_COSTS;
     }
 
     /// The current role.
