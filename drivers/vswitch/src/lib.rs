@@ -14,12 +14,12 @@
 //! A machine may also listen itself (`server=on`), and the command `connect` joins a port to it. Such a
 //! machine can be connected to a new switch while it runs.
 //!
-//! One thread forwards, and takes no locks; others serve commands and write captures and the log.
-//! While frames arrive in quick succession it polls
-//! the rings without system calls; otherwise it sleeps in one `epoll` for all sockets and notifications. On
-//! an overcommitted host it does not poll in vain, but lets frames accumulate for some microseconds, or
-//! sleeps. The `vhost` crate implements the protocol. Its companions are not used: `vhost-user-backend`
-//! starts a thread for each device, and `virtio-queue` publishes each buffer separately.
+//! One thread forwards, and takes no locks; others serve commands and write captures and the log. While
+//! frames arrive in quick succession it polls the rings without system calls; otherwise it sleeps in one
+//! `epoll` for all sockets and notifications. On an overcommitted host it does not poll in vain, but lets
+//! frames accumulate for some microseconds, or sleeps. The `vhost` crate implements the protocol. Its
+//! companions are not used: `vhost-user-backend` starts a thread for each device, and `virtio-queue`
+//! publishes each buffer separately.
 //!
 //! - [`fabric`] decides where a frame goes, and injects faults. No I/O.
 //! - [`frame`] is a frame in its sender's memory, copied once.
