@@ -44,6 +44,12 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
 /// The order changes with each round, so that a host that becomes slower favours neither image.
 fn take_turns(part: &Part, rounds: usize, images: [&Path; 2]) -> Result<Vec<Comparison>> {
     let mut comparisons = BTreeMap::new();
+    if rounds > 1 {
+        // Otherwise this image alone would pay for the host's cold caches and untouched memory.
+        eprintln!("{}: warming up", part.name);
+        machines::remove_all()?;
+        (part.measure)(images[0]).context("this image")?;
+    }
     for round in 0..rounds {
         for side in [round % 2, 1 - round % 2] {
             let whose = ["this image", "the other image"][side];

@@ -12,6 +12,7 @@ pub(super) mod queues;
 mod rfc2544;
 mod rig;
 mod rings;
+mod runs;
 mod tcp;
 mod testpmd;
 
@@ -21,9 +22,8 @@ use anyhow::Result;
 use harness::number;
 use launcher::clock;
 use nix::sys::signal::{Signal, kill};
-use serde_json::Value;
 
-use crate::figures::{Figures, median, percentile};
+use crate::figures::{Figures, median};
 use crate::{Arguments, meter};
 use rig::{Backend, Pace, Rig, mac};
 
@@ -34,13 +34,15 @@ const NOBODY: &str = "02:77:00:00:00:ff";
 struct Plan {
     seconds: u64,
     rounds: usize,
+    /// The rounds of the headline figures.
+    runs: usize,
     echoes: u32,
     /// Whether to search for the zero-loss rate, which takes a dozen trials.
     is_searching: bool,
 }
 
-const FULL: Plan = Plan { seconds: 5, rounds: 5, echoes: 20_000, is_searching: true };
-const QUICK: Plan = Plan { seconds: 1, rounds: 1, echoes: 2_000, is_searching: false };
+const FULL: Plan = Plan { seconds: 5, rounds: 5, runs: 10, echoes: 20_000, is_searching: true };
+const QUICK: Plan = Plan { seconds: 1, rounds: 1, runs: 1, echoes: 2_000, is_searching: false };
 
 /// All figures of `scripts/bench net`.
 pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
@@ -51,6 +53,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.condition("frames", "64 bytes with their checksum, bursts of 32");
     figures.condition("rounds", format!("{} of {} s, medians", plan.rounds, plan.seconds));
     to_switch(&plan, figures)?;
+    runs::measure(&plan, figures)?;
     through_switch(&plan, figures)?;
     rfc2544::measure(&plan, figures)?;
     rings::measure(&plan, figures)?;
@@ -107,13 +110,7 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
     };
     rig.learn_addresses()?;
     let before = rig.switch_work()?;
-    let own = [rig.machine(1)?, rig.machine(2)?, rig.switch()?];
-    let rounds = || (0..plan.rounds).map(|_| delivered(1)).collect::<Result<Vec<_>>>();
-    let (rates, others) = meter::with_others(&own, rounds)?;
-    figures.add("pps_64_delivered", median(&rates), "1/s").at_least(1e6);
-    figures.add("pps_64_delivered_min", percentile(&rates, 0.0), "1/s").at_least(1e6);
-    figures.add("pps_64_delivered_max", percentile(&rates, 100.0), "1/s");
-    figures.add("other_processes_percent", others, "%");
+    delivered(1)?;
     let after = rig.switch_work()?;
     let calls = (after.1 - before.1) as f64 / (after.0 - before.0) as f64;
     figures.add("switch_calls_per_frame", calls, "").at_most(0.1);
@@ -133,13 +130,10 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
 
     round_trips(&rig, plan, figures)?;
 
-    rig.ask(2, "forward")?;
-    let status = forward(&rig, plan, figures, ["packet_ns_p50", "packet_ns_p99"])?;
-    figures.add("copied_bytes", number(&status, "copied_bytes")?, "").at_most(0.0);
-    if affinity::give_processor(rig.machine(2)?, &[rig.machine(1)?, rig.switch()?])? {
-        figures.condition("apart", "the forwarder has a processor, sender and switch the rest");
-        forward(&rig, plan, figures, ["packet_ns_p50_apart", "packet_ns_p99_apart"])?;
-    }
+    let [p50, p99] = forwarding_costs(&rig, plan.seconds)?;
+    figures.add("packet_ns_p50", p50, "ns").at_most(300.0);
+    figures.add("packet_ns_p99", p99, "ns").at_most(1e3);
+    figures.add("copied_bytes", number(&rig.ask(2, "status")?, "copied_bytes")?, "").at_most(0.0);
     let used = meter::percent_of(&[rig.switch()?], Duration::from_secs(plan.seconds))?;
     figures.add("switch_idle_percent", used, "%").at_most(1.0);
     Ok(())
@@ -169,29 +163,20 @@ fn round_trips(rig: &Rig, plan: &Plan, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// Adds the cost per frame on the second machine, which forwards frames, as two figures. Returns the
-/// machine's status.
-fn forward(
-    rig: &Rig,
-    plan: &Plan,
-    figures: &mut Figures,
-    [p50, p99]: [&'static str; 2],
-) -> Result<Value> {
-    rig.measure(1, &format!("generate {} seconds={}", mac(2), plan.seconds))?;
+/// Lets the second machine forward frames. Returns its time per frame in nanoseconds: the median and the 99th
+/// percentile.
+fn forwarding_costs(rig: &Rig, seconds: u64) -> Result<[f64; 2]> {
+    rig.ask(2, "forward")?;
+    rig.measure(1, &format!("generate {} seconds={seconds}", mac(2)))?;
     let status = rig.ask(2, "status")?;
-    figures.add(p50, number(&status, "packet_ns_p50")?, "ns").at_most(300.0);
-    figures.add(p99, number(&status, "packet_ns_p99")?, "ns").at_most(1e3);
-    Ok(status)
+    Ok([number(&status, "packet_ns_p50")?, number(&status, "packet_ns_p99")?])
 }
 
 /// The instructions per forwarded frame.
 fn instructions(figures: &mut Figures) -> Result<()> {
     let rig = Rig::with_machines(2, Pace::Counted, Backend::VhostUser)?;
-    rig.ask(2, "forward")?;
-    rig.measure(1, &format!("generate {} seconds=1", mac(2)))?;
-    let status = rig.ask(2, "status")?;
+    let [p50, p99] = forwarding_costs(&rig, 1)?;
     figures.condition("instructions", "a forwarder's, counted by QEMU (-icount shift=0)");
-    let (p50, p99) = (number(&status, "packet_ns_p50")?, number(&status, "packet_ns_p99")?);
     figures.add("packet_instructions_p50", p50, "").at_most(400.0);
     figures.add("packet_instructions_p99", p99, "");
     Ok(())

@@ -13,7 +13,7 @@ const HANDED_OVER_MAX: f64 = 10.0;
 /// The maximum processor use of idle machines, in percent of a core. A processor that polls uses a whole
 /// core.
 const IDLE_PERCENT_MAX: f64 = 20.0;
-/// How much of its throughput a TCP stream keeps at 1 % loss. With timeouts of a second it kept 0.03.
+/// How much of its throughput a TCP stream keeps at 1 % loss. Timeouts of a second leave a few percent.
 const LOSSY_SHARE_MIN: f64 = 0.15;
 
 /// Frames arrive, return, and are never copied by the machines. The rate is not checked, because it depends
