@@ -28,6 +28,8 @@ use output::Output;
 const QUEUE_BYTES: usize = 4 << 20;
 /// The queue is handed over and written in pieces of about this size.
 const BATCH_BYTES: usize = 64 * 1024;
+/// Room for a burst of short frames.
+const BURST_BYTES: usize = 4 * 1024;
 const RECORD_HEADER_BYTES: usize = 16;
 /// How long a capture that was stopped may take to write what is waiting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,6 +58,19 @@ struct Batch {
     frames: u64,
 }
 
+/// What happens to the frames until the next flush. The forwarding thread decides that once for all of them.
+#[derive(Clone, Copy, Debug)]
+enum Burst {
+    /// There was none yet.
+    None,
+    /// They are written with this time since 1970.
+    Kept(Duration),
+    /// The queue is full.
+    Dropped,
+    /// The capture has ended.
+    Ignored,
+}
+
 /// What both threads know.
 #[derive(Debug, Default)]
 struct Shared {
@@ -76,6 +91,7 @@ pub struct Capture {
     shared: Arc<Shared>,
     queue: mpsc::Sender<Batch>,
     batch: Batch,
+    burst: Burst,
     /// Frames that fitted into the queue, and those that did not.
     accepted: u64,
     refused: u64,
@@ -94,7 +110,7 @@ impl Capture {
         let (of_writer, port) = (shared.clone(), port.to_owned());
         background::spawn("capture", move || writer::run(&port, output, &batches, &of_writer))?;
         let (path, batch) = (path.into(), Batch::default());
-        Ok(Capture { path, id, shared, queue, batch, accepted: 0, refused: 0 })
+        Ok(Capture { path, id, shared, queue, batch, burst: Burst::None, accepted: 0, refused: 0 })
     }
 
     /// Its file, unless it has ended.
@@ -103,16 +119,28 @@ impl Capture {
     }
 
     /// Adds a frame, or counts it as dropped. It is written after the next [`Capture::flush`].
+    #[inline]
     pub fn add(&mut self, packet: &Packet<'_, '_>) {
-        if self.shared.ended.get().is_some() {
-            return;
+        match self.burst {
+            Burst::Dropped => self.refused += 1,
+            Burst::Ignored => {}
+            Burst::None | Burst::Kept(_) => self.keep(packet),
         }
+    }
+
+    fn keep(&mut self, packet: &Packet<'_, '_>) {
         let queued = self.shared.queued_bytes.load(Ordering::Relaxed) + self.batch.bytes.len();
-        if queued + RECORD_HEADER_BYTES + packet.len() > QUEUE_BYTES {
-            self.refused += 1;
-            return;
+        self.burst = match self.burst {
+            _ if self.shared.ended.get().is_some() => Burst::Ignored,
+            _ if queued + RECORD_HEADER_BYTES + packet.len() > QUEUE_BYTES => Burst::Dropped,
+            Burst::None => Burst::Kept(clock::since_1970()),
+            burst => burst,
+        };
+        let Burst::Kept(now) = self.burst else { return self.add(packet) };
+        if self.batch.frames == 1 {
+            // More will follow, and growing in small steps would cost as much as copying.
+            self.batch.bytes.reserve(BURST_BYTES);
         }
-        let now = clock::since_1970();
         let length = u32::try_from(packet.len()).expect("frames are short");
         // The format's seconds end in the year 2106.
         let seconds = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
@@ -128,6 +156,7 @@ impl Capture {
 
     /// Hands the added frames to the writer, without a system call.
     pub fn flush(&mut self) {
+        self.burst = Burst::None;
         if self.batch.frames > 0 {
             self.shared.queued_bytes.fetch_add(self.batch.bytes.len(), Ordering::Relaxed);
             // If the writer has ended, the report counts them as dropped.

@@ -12,7 +12,7 @@ use nix::sys::stat::Mode;
 use vswitch::control::Request;
 
 use super::rig::{Backend, Pace, Rig};
-use super::{FULL, Plan, QUICK, delivered};
+use super::{Plan, QUICK, delivered};
 use crate::Arguments;
 use crate::figures::{Figures, median, percentile};
 
@@ -23,7 +23,8 @@ const READ_TAKES: Duration = Duration::from_millis(10);
 
 /// All figures of `scripts/bench capture`.
 pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
-    let plan = args.choose(QUICK, FULL);
+    // The effect is smaller than what the speed of a shared host changes by in seconds.
+    let plan = args.choose(QUICK, Plan { rounds: 31, ..QUICK });
     figures.condition("accelerator", "tcg, one thread a machine");
     figures.condition("frames", "64 bytes, as many as possible, captured at both ports");
     figures.condition("disks", "pipes whose readers take 64 KiB and sleep for 10 ms");
