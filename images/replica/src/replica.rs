@@ -326,6 +326,9 @@ impl ReplicatedLog {
                 self.take_message(message, now);
             } else if let Some(output) = member.raft.poll_output() {
                 self.take_from_raft(output, now);
+            } else if let Some((peer, mtu)) = member.links.poll_mtu() {
+                let text = alloc::format!("the path to node {peer} has an MTU of {mtu}");
+                self.outputs.push_back(LogOutput::Log(log::Level::Warn, "net", text));
             } else if !self.advance_members(now) {
                 self.forget_sent();
                 self.take_trace();

@@ -25,6 +25,8 @@ impl ServiceId {
     pub const ADMISSION: ServiceId = ServiceId(9);
     /// Several datagrams in one frame. Links make and open these themselves.
     pub const BUNDLE: ServiceId = ServiceId(10);
+    /// The search for the MTU of a path. Links send and answer these themselves.
+    pub const PROBE: ServiceId = ServiceId(11);
 
     /// The service with this number.
     ///

@@ -21,6 +21,7 @@ mod neighbours;
 mod opening;
 mod receiving;
 mod streams;
+mod too_big;
 mod transplant;
 
 use alloc::boxed::Box;

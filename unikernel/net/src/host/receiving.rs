@@ -52,6 +52,8 @@ impl HostStack {
             self.retry_datagrams();
         } else if self.device.waiting() > 0 && self.take_datagram().is_some() {
             return true;
+        } else if segment.is_none() && self.device.waiting() > 0 {
+            self.note_too_big();
         }
         // There will be room when buffers have been taken back, so the client should try again.
         if segment.is_some_and(|it| it.is_opening) && self.buffer_bytes > self.capacity.buffer_bytes

@@ -105,6 +105,15 @@ impl Connection {
         tcp.set_checksum(updated(tcp.checksum(), before.cast_unsigned(), after.cast_unsigned()));
     }
 
+    /// Sends at most `bytes` of data per segment, also with later sockets, if the segment with this sequence
+    /// number is in flight. Who is not on the path has to guess that number (RFC 5927, section 4.1).
+    pub(super) fn shorten_segments(&mut self, sequence: TcpSeqNumber, bytes: u16) {
+        let sequence = TcpSeqNumber(sequence.0.wrapping_sub(self.position.shift));
+        if self.socket_mut().handle_too_big(sequence, bytes.into()) {
+            self.position.segment_size = Some(bytes);
+        }
+    }
+
     /// Whether the socket holds nothing that a new one would lack. Data behind a gap does not count: the peer
     /// sends it again.
     pub(super) fn is_drained(&self) -> bool {

@@ -12,6 +12,7 @@ use wire::{FrameError, ServiceId, TraceContext};
 
 use super::assembly::Incoming;
 use super::lane::Outgoing;
+use super::path::CONTENT_MIN;
 
 /// Maximum number of queued datagrams; the oldest ones are dropped, because newer ones replace them.
 const QUEUE_MAX: usize = 16;
@@ -19,19 +20,14 @@ const QUEUE_MAX: usize = 16;
 const PREFIX_BYTES: usize = 3;
 
 /// Queued messages that are not retransmitted.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Datagrams {
     queue: VecDeque<Outgoing>,
-    content_max: usize,
     /// Whether the current start of the peer reads bundles.
     pub(super) may_bundle: bool,
 }
 
 impl Datagrams {
-    pub(super) fn new(content_max: usize) -> Datagrams {
-        Datagrams { queue: VecDeque::new(), content_max, may_bundle: false }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
@@ -51,16 +47,16 @@ impl Datagrams {
         self.queue.retain(|message| message.service == service);
     }
 
-    /// The content of the next frame: one message, or a bundle.
+    /// The content of the next frame: one message, or a bundle that passes every path.
     pub(super) fn pop(&mut self) -> Option<Outgoing> {
         let none = TraceContext::default();
         let (mut count, mut length, mut trace) = (0, 0, none);
         for message in self.queue.iter().take_while(|it| self.may_bundle && fits_bundle(it)) {
             let longer = length + PREFIX_BYTES + message.content.len();
-            if trace == none && longer <= self.content_max {
+            if trace == none && longer <= CONTENT_MIN {
                 trace = message.trace;
             }
-            if longer > self.content_max || ![none, trace].contains(&message.trace) {
+            if longer > CONTENT_MIN || ![none, trace].contains(&message.trace) {
                 break;
             }
             (count, length) = (count + 1, longer);
@@ -135,14 +131,14 @@ mod tests {
 
     /// The lengths of the messages that arrive, frame by frame. All must arrive as they were sent.
     fn frames(may_bundle: bool, messages: impl IntoIterator<Item = Outgoing>) -> Vec<Vec<usize>> {
-        let mut datagrams = Datagrams { may_bundle, ..Datagrams::new(300) };
+        let mut datagrams = Datagrams { may_bundle, ..Datagrams::default() };
         let mut sent = VecDeque::new();
         for message in messages {
             sent.push_back((message.service, message.trace, message.content.clone()));
             assert!(!datagrams.push(message));
         }
         let receive = |frame: Outgoing| {
-            assert!(frame.content.len() <= 300);
+            assert!(frame.content.len() <= CONTENT_MIN);
             let mut incoming = VecDeque::new();
             unpack(frame.service, frame.trace, &frame.content, &mut incoming).unwrap();
             for it in &incoming {
@@ -159,8 +155,9 @@ mod tests {
             frames(true, lengths.iter().map(|length| message(ServiceId::RAFT, *length)))
         };
         assert_eq!(of(&[1, 2, 3]), [[1, 2, 3]]);
-        assert_eq!(of(&[255, 39, 1]), [vec![255, 39], vec![1]], "a full frame");
-        assert_eq!(of(&[255, 40, 1]), [vec![255], vec![40, 1]], "one byte more");
+        let rest = CONTENT_MIN - 255 - 2 * PREFIX_BYTES;
+        assert_eq!(of(&[255, rest, 1]), [vec![255, rest], vec![1]], "a full frame");
+        assert_eq!(of(&[255, rest + 1, 1]), [vec![255], vec![rest + 1, 1]], "one byte more");
         assert_eq!(of(&[1, 256, 2, 3]), [vec![1], vec![256], vec![2, 3]]);
     }
 

@@ -13,13 +13,15 @@ const ETHERNET_BYTES: usize = 14;
 const IPV4_BYTES: usize = 20;
 const UDP_BYTES: usize = 8;
 const HOP_LIMIT: u8 = 1;
+/// The headers that count towards the MTU.
+pub(super) const HEADERS_BYTES: usize = IPV4_BYTES + UDP_BYTES + HEADER_BYTES;
 /// Size of a frame without content.
-pub(super) const OVERHEAD_BYTES: usize = ETHERNET_BYTES + IPV4_BYTES + UDP_BYTES + HEADER_BYTES;
+pub(super) const OVERHEAD_BYTES: usize = ETHERNET_BYTES + HEADERS_BYTES;
 
 /// Maximum size of the message content in a frame.
 pub(super) fn content_max(mtu: usize, pool: &Pool) -> usize {
     let room = mtu.min(pool.buffer_bytes() - HEADROOM_BYTES - ETHERNET_BYTES);
-    let content = room.checked_sub(IPV4_BYTES + UDP_BYTES + HEADER_BYTES);
+    let content = room.checked_sub(HEADERS_BYTES);
     content.filter(|content| *content > 0).expect("the MTU leaves room for content")
 }
 

@@ -93,7 +93,6 @@ struct Receiving {
 /// One lane of a link.
 #[derive(Debug)]
 pub(super) struct LaneState {
-    content_max: usize,
     sending: Sending,
     receiving: Receiving,
     pub(super) resent: u64,
@@ -101,7 +100,7 @@ pub(super) struct LaneState {
 }
 
 impl LaneState {
-    pub(super) fn new(content_max: usize) -> LaneState {
+    pub(super) fn new() -> LaneState {
         let sending = Sending {
             queue: VecDeque::new(),
             queued_bytes: 0,
@@ -113,7 +112,7 @@ impl LaneState {
             deadline: None,
         };
         let receiving = Receiving::default();
-        LaneState { content_max, sending, receiving, resent: 0, duplicates: 0 }
+        LaneState { sending, receiving, resent: 0, duplicates: 0 }
     }
 
     /// Queues an outgoing message.
@@ -147,7 +146,12 @@ impl LaneState {
     }
 
     /// The payload of the next frame, if there is one: lost frames first, then new ones.
-    pub(super) fn next_payload(&mut self, rtt: &Rtt, now: Instant) -> Option<Payload> {
+    pub(super) fn next_payload(
+        &mut self,
+        content_max: usize,
+        rtt: &Rtt,
+        now: Instant,
+    ) -> Option<Payload> {
         let find = |sending: &Sending| sending.in_flight.iter().position(|frame| frame.is_lost);
         let is_any_lost = self.sending.lost > 0;
         if let Some(position) = is_any_lost.then(|| find(&self.sending)).flatten() {
@@ -164,7 +168,7 @@ impl LaneState {
             });
         }
         if self.sending.in_flight.len() < self.sending.window
-            && let Some((part, reservation)) = self.sending.cut(self.content_max)
+            && let Some((part, reservation)) = self.sending.cut(content_max)
         {
             let sequence = self.sending.next_sequence;
             self.sending.next_sequence = sequence.wrapping_add(1);
@@ -282,6 +286,22 @@ impl LaneState {
         receiving.acknowledge_now |= had_gap || receiving.unacknowledged >= ACKNOWLEDGE_EVERY;
         receiving.acknowledge_at.get_or_insert(now + ACKNOWLEDGE_AFTER);
         Ok(())
+    }
+
+    /// The content of the first unacknowledged frame in bytes, if it was repeated and is lost again; else 0.
+    pub(super) fn lost_again_bytes(&self) -> usize {
+        let first = self.sending.in_flight.front();
+        first
+            .filter(|frame| frame.is_resent && frame.is_lost)
+            .map_or(0, |frame| frame.part.content.len())
+    }
+
+    /// Whether a frame with more content than this has yet to arrive.
+    pub(super) fn awaits_longer_than(&self, bytes: usize) -> bool {
+        self.sending
+            .in_flight
+            .iter()
+            .any(|frame| !frame.has_arrived && frame.part.content.len() > bytes)
     }
 
     /// Retransmits frames after a timeout. Returns whether there were any.

@@ -21,6 +21,7 @@ mod frame;
 mod guests;
 mod lane;
 mod memory;
+mod path;
 mod peer;
 mod round_robin;
 mod rtt;
@@ -56,7 +57,7 @@ pub struct Config {
     /// A random number drawn at each start, not 0. Peers use it to detect another machine with the same node
     /// ID.
     pub nonce: u32,
-    /// The MTU of the network.
+    /// The MTU of the NIC. Links find out if the path to a peer has a smaller one.
     pub mtu: usize,
     /// Memory for messages that are being sent or reassembled, in bytes. It must fit two of the largest
     /// messages in each direction, or messages between busy nodes are lost.
@@ -151,6 +152,8 @@ pub struct Links {
     messages: VecDeque<Message>,
     round_robin: RoundRobin,
     is_disconnected: bool,
+    /// The peers whose MTU has changed since [`Links::poll_mtu`].
+    resized: BTreeSet<NodeId>,
     counters: Counters,
 }
 
@@ -181,6 +184,7 @@ impl Links {
             messages: VecDeque::new(),
             round_robin: RoundRobin::default(),
             is_disconnected: false,
+            resized: BTreeSet::new(),
             counters: Counters::default(),
         }
     }
@@ -312,10 +316,13 @@ impl Links {
         }
         self.round_robin.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
-        let refused = self.memory.receiving.status().refused;
+        let (refused, mtu) = (self.memory.receiving.status().refused, peer.mtu());
         if let Err(refusal) = peer.handle(&repr, packet.content(), &self.memory.receiving, now) {
             self.salvage(&repr, packet.content());
             return Err(refusal);
+        }
+        if peer.mtu() != mtu {
+            self.resized.insert(source);
         }
         peer.received.count(packet.content().len());
         // Counts the copy from the frame, and into a message if that has several fragments.
@@ -343,6 +350,13 @@ impl Links {
     /// The next received message.
     pub fn poll_message(&mut self) -> Option<Message> {
         self.messages.pop_front()
+    }
+
+    /// A peer whose path has turned out to have another MTU, and that MTU in bytes.
+    #[inline]
+    pub fn poll_mtu(&mut self) -> Option<(NodeId, usize)> {
+        let id = (!self.resized.is_empty()).then(|| self.resized.pop_first())??;
+        Some((id, self.peers.get(&id)?.mtu()))
     }
 
     /// Memory usage of the messages.

@@ -4,11 +4,12 @@ use alloc::collections::VecDeque;
 
 use base::{Budget, Duration, Instant, NodeId};
 use bytes::Bytes;
-use wire::{FrameError, Kind, Lane, Repr, ServiceId};
+use wire::{FrameError, Kind, Lane, Repr, ServiceId, TraceContext};
 
 use super::assembly::{Incoming, Part};
 use super::datagrams::{self, Datagrams};
 use super::lane::{LaneState, Outgoing, Payload};
+use super::path::Path;
 use super::rtt::Rtt;
 use super::{Config, SendError};
 
@@ -59,6 +60,8 @@ pub struct PeerStatus {
     pub silent: Option<Duration>,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
+    /// The size of the largest packet that is sent, in bytes.
+    pub mtu: usize,
     /// Number of unacknowledged frames.
     pub in_flight: usize,
     /// Number of queued messages.
@@ -92,6 +95,7 @@ pub(super) struct Peer {
     datagrams: Datagrams,
     urgent: LaneState,
     bulk: LaneState,
+    path: Path,
     rtt: Rtt,
     incoming: VecDeque<Incoming>,
     heard: Option<Instant>,
@@ -109,9 +113,10 @@ impl Peer {
             identity: None,
             expected: None,
             is_muted: false,
-            datagrams: Datagrams::new(content_max),
-            urgent: LaneState::new(content_max),
-            bulk: LaneState::new(content_max),
+            datagrams: Datagrams::default(),
+            urgent: LaneState::new(),
+            bulk: LaneState::new(),
+            path: Path::new(content_max),
             rtt: Rtt::default(),
             incoming: VecDeque::new(),
             heard: None,
@@ -126,8 +131,9 @@ impl Peer {
         &mut self,
         lane: Lane,
         message: Outgoing,
-        _now: Instant,
+        now: Instant,
     ) -> Result<(), SendError> {
+        self.path.reconsider(message.content.len(), now);
         match lane {
             Lane::Urgent => self.urgent.enqueue(message),
             Lane::Bulk => self.bulk.enqueue(message),
@@ -208,6 +214,12 @@ impl Peer {
         }
         match repr.kind {
             Kind::Acknowledgement => Ok(()),
+            Kind::Datagram { service: ServiceId::PROBE, .. } => {
+                if self.path.handle(content, now) {
+                    self.follow_path();
+                }
+                Ok(())
+            }
             Kind::Datagram { service, trace, reads_bundles } => {
                 self.datagrams.may_bundle = reads_bundles;
                 datagrams::unpack(service, trace, content, &mut self.incoming)
@@ -273,6 +285,20 @@ impl Peer {
         self.stream.saturating_add(1)
     }
 
+    /// The size of the largest packet that is sent, in bytes.
+    pub(super) fn mtu(&self) -> usize {
+        self.path.content_max() + super::frame::HEADERS_BYTES
+    }
+
+    /// Gives up frames that the path does not carry: their sequence numbers leave no room to cut them.
+    fn follow_path(&mut self) {
+        let bytes = self.path.content_max();
+        if self.urgent.awaits_longer_than(bytes) || self.bulk.awaits_longer_than(bytes) {
+            self.rtt.relax();
+            self.start_over();
+        }
+    }
+
     fn start_over(&mut self) {
         self.stream += 1;
         self.dropped += self.urgent.restart_sending() + self.bulk.restart_sending();
@@ -285,7 +311,8 @@ impl Peer {
 
     /// Whether [`Peer::next_frame`] would return a frame that is not bulk traffic.
     pub(super) fn has_urgent_frame(&self, now: Instant) -> bool {
-        !self.datagrams.is_empty() || (self.urgent.has_frame(now) && !self.is_muted)
+        !self.datagrams.is_empty()
+            || ((self.urgent.has_frame(now) || self.path.has_frame()) && !self.is_muted)
     }
 
     /// The next frame, as header and content; urgent frames come first.
@@ -295,7 +322,7 @@ impl Peer {
         destination: NodeId,
         now: Instant,
     ) -> Option<(Repr, Bytes)> {
-        let datagram = self.datagrams.pop();
+        let datagram = self.datagrams.pop().or_else(|| self.next_probe(now));
         let (lane, state) = if datagram.is_some() || self.urgent.has_frame(now) {
             (Lane::Urgent, &mut self.urgent)
         } else {
@@ -303,7 +330,7 @@ impl Peer {
         };
         let next = match datagram {
             Some(datagram) => Payload::Datagram(datagram),
-            None => state.next_payload(&self.rtt, now)?,
+            None => state.next_payload(self.path.content_max(), &self.rtt, now)?,
         };
         let (wanted, selective) = state.acknowledge();
         let unknown = (Life { epoch: 0, nonce: 0 }, 0);
@@ -345,9 +372,28 @@ impl Peer {
         Some((repr, content))
     }
 
+    fn next_probe(&mut self, now: Instant) -> Option<Outgoing> {
+        let content = self
+            .path
+            .has_frame()
+            .then(|| self.path.next_content(now + self.rtt.first_timeout()))??;
+        Some(Outgoing {
+            service: ServiceId::PROBE,
+            trace: TraceContext::default(),
+            content,
+            reservation: None,
+        })
+    }
+
     pub(super) fn handle_timeout(&mut self, now: Instant) {
+        if self.path.handle_timeout(now) {
+            self.follow_path();
+        }
         let was_late = self.urgent.handle_timeout(&mut self.rtt, now)
             | self.bulk.handle_timeout(&mut self.rtt, now);
+        if was_late {
+            self.path.suspect(self.urgent.lost_again_bytes().max(self.bulk.lost_again_bytes()));
+        }
         if was_late && self.rtt.backoff() >= SILENT_AFTER {
             self.dropped += self.urgent.drop_queue() + self.bulk.drop_queue();
             self.start_over();
@@ -355,7 +401,11 @@ impl Peer {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let due = Instant::earliest([self.urgent.poll_timeout(), self.bulk.poll_timeout()]);
+        let due = Instant::earliest([
+            self.urgent.poll_timeout(),
+            self.bulk.poll_timeout(),
+            self.path.poll_timeout(),
+        ]);
         due.filter(|_| !self.is_muted)
     }
 
@@ -365,6 +415,7 @@ impl Peer {
             epoch: self.identity.map(|(life, _)| life.epoch),
             silent: self.heard.map(|heard| now.since(heard)),
             rtt: self.rtt.smoothed(),
+            mtu: self.mtu(),
             in_flight: self.urgent.in_flight() + self.bulk.in_flight(),
             queued: self.urgent.queued() + self.bulk.queued(),
             resent: self.urgent.resent + self.bulk.resent,

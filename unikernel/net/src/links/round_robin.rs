@@ -128,7 +128,12 @@ impl Links {
             self.forget(guest);
         }
         for id in &self.round_robin.busy {
-            self.peers.get_mut(id).into_iter().for_each(|peer| peer.handle_timeout(now));
+            let Some(peer) = self.peers.get_mut(id) else { continue };
+            let mtu = peer.mtu();
+            peer.handle_timeout(now);
+            if peer.mtu() != mtu {
+                self.resized.insert(*id);
+            }
         }
     }
 

@@ -47,10 +47,15 @@ impl Rtt {
 
     /// The current timeout.
     pub(super) fn timeout(&self) -> Duration {
+        self.first_timeout().times(1 << self.backoff).min(TIMEOUT_MAX)
+    }
+
+    /// The timeout before it is doubled.
+    pub(super) fn first_timeout(&self) -> Duration {
         let base = self.smoothed.map_or(TIMEOUT_FIRST, |(smoothed, variation)| {
             Duration::from_nanos(smoothed + 4 * variation)
         });
-        base.max(TIMEOUT_MIN).times(1 << self.backoff).min(TIMEOUT_MAX)
+        base.clamp(TIMEOUT_MIN, TIMEOUT_MAX)
     }
 
     /// The smoothed round-trip time.

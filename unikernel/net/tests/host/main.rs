@@ -8,15 +8,17 @@ mod listening;
 mod losses;
 mod outgoing;
 mod room;
+mod routes;
+mod wire;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use base::{Duration, Instant, Prng, limits};
 use net::host::{Capacity, Config, ConnectionId, Event, HostStack};
 use pool::{PAGE_BYTES, Pool};
 use smoltcp::iface::{Config as ClientConfig, Interface, SocketHandle, SocketSet};
-use smoltcp::phy::{ChecksumCapabilities, Device, DeviceCapabilities, Medium, RxToken, TxToken};
+use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::socket::tcp::{Socket, SocketBuffer, State};
 use smoltcp::time::Instant as SmolInstant;
 use smoltcp::wire::{
@@ -25,49 +27,7 @@ use smoltcp::wire::{
     NdiscNeighborFlags, NdiscRepr,
 };
 
-#[derive(Default)]
-struct Wire {
-    to_client: VecDeque<Vec<u8>>,
-    to_node: VecDeque<Vec<u8>>,
-}
-
-struct Rx(Vec<u8>);
-struct Tx<'a>(&'a mut VecDeque<Vec<u8>>);
-
-impl RxToken for Rx {
-    fn consume<R, F: FnOnce(&[u8]) -> R>(self, f: F) -> R {
-        f(&self.0)
-    }
-}
-
-impl TxToken for Tx<'_> {
-    fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, length: usize, f: F) -> R {
-        let mut bytes = vec![0; length];
-        let result = f(&mut bytes);
-        self.0.push_back(bytes);
-        result
-    }
-}
-
-impl Device for Wire {
-    type RxToken<'a> = Rx;
-    type TxToken<'a> = Tx<'a>;
-
-    fn receive(&mut self, _: SmolInstant) -> Option<(Rx, Tx<'_>)> {
-        self.to_client.pop_front().map(|bytes| (Rx(bytes), Tx(&mut self.to_node)))
-    }
-
-    fn transmit(&mut self, _: SmolInstant) -> Option<Tx<'_>> {
-        Some(Tx(&mut self.to_node))
-    }
-
-    fn capabilities(&self) -> DeviceCapabilities {
-        let mut capabilities = DeviceCapabilities::default();
-        capabilities.medium = Medium::Ethernet;
-        capabilities.max_transmission_unit = 1514;
-        capabilities
-    }
-}
+use self::wire::Wire;
 
 struct World {
     now: Instant,
@@ -86,6 +46,9 @@ struct World {
     shaped: Option<u16>,
     /// Ports of the client that get no frames.
     silent: Range<u16>,
+    /// Longer packets of the node are dropped, and reported if `report` returns an answer.
+    mtu: usize,
+    report: fn(&[u8], usize) -> Option<Vec<u8>>,
     /// If connections may have small buffers: what the node has not echoed yet.
     unsent: Option<BTreeMap<ConnectionId, Vec<u8>>>,
 }
@@ -102,12 +65,16 @@ fn smol(now: Instant) -> SmolInstant {
 
 impl World {
     fn new(buffers: usize) -> World {
+        World::in_network(buffers, 24, None)
+    }
+
+    fn in_network(buffers: usize, prefix: u8, gateway: Option<Ipv4Address>) -> World {
         let pool = Pool::on_heap(buffers, PAGE_BYTES);
         let config = Config {
             mac: EthernetAddress(NODE_MAC),
             address: NODE,
-            prefix: 24,
-            gateway: None,
+            prefix,
+            gateway,
             ports: vec![6379, 80],
             mtu: 1500,
         };
@@ -135,6 +102,8 @@ impl World {
             is_echoing: true,
             shaped: None,
             silent: 0..0,
+            mtu: 1500,
+            report: |_, _| None,
             unsent: None,
         }
     }
@@ -199,7 +168,9 @@ impl World {
         while let Some(frame) = self.stack.poll_transmit() {
             let is_for_silent = is_of(&frame, [0x08, 0x00])
                 && self.silent.contains(&u16::from_be_bytes([frame[36], frame[37]]));
-            if !is_for_silent && !self.prng.chance(self.loss, 1000) {
+            if frame.len() > 14 + self.mtu {
+                self.wire.to_node.extend((self.report)(&frame, self.mtu));
+            } else if !is_for_silent && !self.prng.chance(self.loss, 1000) {
                 self.wire.to_client.push_back(frame.to_vec());
             }
         }
