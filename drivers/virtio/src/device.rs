@@ -21,6 +21,8 @@ pub(crate) const FEATURE_RING_RESET: u64 = 1 << 40;
 
 /// Maximum number of status reads while waiting for a reset. A read takes about a microsecond.
 const RESET_POLLS_MAX: u32 = 1_000_000;
+/// The same for a device that reports `FAILED`, as those of Firecracker do instead of a reset.
+const FAILED_POLLS_MAX: u32 = 100;
 /// Maximum number of attempts to read a configuration field without a concurrent change.
 const CONFIGURATION_READS_MAX: u32 = 8;
 
@@ -60,6 +62,9 @@ pub enum InitError {
     /// It does not respond to control commands.
     #[error("the device does not respond to control commands")]
     ControlSilent,
+    /// The entropy device does not deliver.
+    #[error("the device delivers no random bytes")]
+    NoEntropy,
     /// The disk does not support flush, so writes may be lost.
     #[error("the disk does not support flush, so writes would not be durable")]
     NoFlush,
@@ -212,10 +217,16 @@ impl<T: Transport> Device<T> {
     /// Resets the device, and returns whether it has confirmed that: only then can its memory be reused.
     pub(crate) fn reset(&mut self) -> bool {
         self.transport.set_status(DeviceStatus::empty());
-        (0..RESET_POLLS_MAX).any(|_| {
+        for polls in 0..RESET_POLLS_MAX {
+            let status = self.transport.get_status();
+            if status.is_empty()
+                || (status.contains(DeviceStatus::FAILED) && polls >= FAILED_POLLS_MAX)
+            {
+                return status.is_empty();
+            }
             core::hint::spin_loop();
-            self.transport.get_status().is_empty()
-        })
+        }
+        false
     }
 
     /// Resets a single queue, while the others continue. Returns whether the device has confirmed that: only

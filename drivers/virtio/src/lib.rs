@@ -7,7 +7,7 @@
 //!    not support MSI-X, accesses three registers per notification, and has unbounded waits.
 //! 2. [`queue`] contains the virtqueues, split and packed: buffers are added with a token that owns them, and
 //!    the tokens are returned on completion.
-//! 3. [`net`] and [`blk`] are the drivers, for bursts of frames and for disk requests.
+//! 3. [`net`] and [`blk`] are the drivers, for bursts of frames and for disk requests; [`rng`] reads a seed.
 //!
 //! The device is not trusted. Everything that it writes to a ring is checked against the driver's own records
 //! before use. A device that violates the protocol is reset, reported as a [`Fault`], and never used again.
@@ -29,6 +29,7 @@ pub mod fake;
 mod memory;
 pub mod net;
 pub mod queue;
+pub mod rng;
 pub mod transport;
 
 pub use blk::VirtioBlk;

@@ -99,7 +99,7 @@ impl Clients {
                 prefix,
                 gateway: gateway.map(Into::into),
                 ports: ports(),
-                mtu: Settings::MTU_MAX.into(),
+                mtu: settings.outside_mtu.into(),
             };
             stacks.push((Nic::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
         }

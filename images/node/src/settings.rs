@@ -2,7 +2,8 @@
 //!
 //! `docs/configuration.md` lists them.
 //!
-//! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
+//! Unknown words that look like settings are errors: silently ignoring a misspelt one would be worse than
+//! refusing to start. All others are ignored, because hypervisors and boot loaders add words for Linux.
 
 mod access;
 mod names;
@@ -59,6 +60,8 @@ pub struct Settings {
     pub ring_size: u16,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
+    /// The same on the clients' network. It is no setting: only the NIC lowers it.
+    pub outside_mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,
     /// How long a start waits for members that do not answer, before it takes part without their check.

@@ -209,6 +209,7 @@ impl Machine {
             path: None,
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
+            outside_mtu: Settings::MTU_MAX,
             admission_timeout: self.tuning.admission_timeout,
             holds_formats: false,
             access: node::Access::default(),

@@ -22,7 +22,7 @@ const SPAN: Layout = match Layout::from_size_align(SPAN_BYTES - TAG_BYTES, SPAN_
     Ok(layout) => layout,
     Err(_) => panic!("the alignment is a power of two"),
 };
-/// Maximum size of the address range in which spans can be tracked.
+/// The size of the address range in which spans can be tracked, unless it is widened.
 const WINDOW_BYTES: usize = 4 << 30;
 /// Maximum size of a block in a span, including its tag. With a lower limit, blocks that are often long-lived
 /// (tree nodes, small tables) would lie among the large ones; with a higher one, spans are poorly utilized.
@@ -47,6 +47,8 @@ struct Spans {
     large: Talc<Manual, DefaultBinning>,
     /// A bitmap of spans, indexed by address.
     is_span: [u64; WINDOW_BYTES / SPAN_BYTES / 64],
+    /// A longer one that takes its place.
+    wide: Option<&'static mut [u64]>,
     /// An empty span that is kept, to avoid allocating and returning one repeatedly.
     spare: Option<NonNull<u8>>,
 }
@@ -54,13 +56,23 @@ struct Spans {
 impl Areas {
     pub(crate) const fn new() -> Areas {
         let is_span = [0; WINDOW_BYTES / SPAN_BYTES / 64];
-        Areas { small: Talc::new(Spans { large: Talc::new(Manual), is_span, spare: None }) }
+        Areas {
+            small: Talc::new(Spans { large: Talc::new(Manual), is_span, wide: None, spare: None }),
+        }
+    }
+
+    /// See [`crate::Heap::widen`].
+    pub(crate) fn widen(&mut self, bitmap: &'static mut [u64]) {
+        assert!(!self.small.is_metadata_established(), "the heap has no memory yet");
+        assert!(bitmap.len().is_power_of_two(), "the window is a power of two");
+        bitmap.fill(0);
+        self.small.source.wide = Some(bitmap);
     }
 
     /// Adds memory; returns `false` if it is too small to be used.
     ///
     /// # Safety
-    /// Nobody else uses it, and all memory is within [`WINDOW_BYTES`].
+    /// Nobody else uses it, and all memory is within the window.
     pub(crate) unsafe fn give(&mut self, start: NonNull<u8>, bytes: usize) -> bool {
         // SAFETY: as the caller says.
         if unsafe { self.small.source.large.claim(start.as_ptr(), bytes) }.is_none() {
@@ -136,18 +148,24 @@ impl Areas {
     }
 }
 
-/// The position of an address in the bitmap.
-#[inline]
-fn bit_of(address: usize) -> (usize, u64) {
-    let index = address % WINDOW_BYTES / SPAN_BYTES;
-    (index / 64, 1 << (index % 64))
+/// The words of a bitmap for a window of at least this size.
+pub const fn bitmap_words(window_bytes: usize) -> usize {
+    window_bytes.div_ceil(SPAN_BYTES * 64).next_power_of_two()
 }
 
 impl Spans {
+    /// The word of the bitmap for an address, and its bit there.
     #[inline]
-    fn is_in_span(&self, block: NonNull<u8>) -> bool {
-        let (word, bit) = bit_of(block.addr().get());
-        self.is_span[word] & bit != 0
+    fn bit_of(&mut self, address: usize) -> (&mut u64, u64) {
+        let (bitmap, index) =
+            (self.wide.as_deref_mut().unwrap_or(&mut self.is_span), address / SPAN_BYTES);
+        (&mut bitmap[(index / 64) & (bitmap.len() - 1)], 1 << (index % 64))
+    }
+
+    #[inline]
+    fn is_in_span(&mut self, block: NonNull<u8>) -> bool {
+        let (word, bit) = self.bit_of(block.addr().get());
+        *word & bit != 0
     }
 
     fn take(&mut self) -> Option<NonNull<u8>> {
@@ -156,8 +174,8 @@ impl Spans {
             // SAFETY: the size is not zero.
             None => unsafe { self.large.allocate(SPAN) }?,
         };
-        let (word, bit) = bit_of(span.addr().get());
-        self.is_span[word] |= bit;
+        let (word, bit) = self.bit_of(span.addr().get());
+        *word |= bit;
         Some(span)
     }
 
@@ -192,8 +210,8 @@ unsafe impl Source for Spans {
             return end;
         }
         let span = free.map_addr(|address| address & !(SPAN_BYTES - 1));
-        let (word, bit) = bit_of(span.addr());
-        self.is_span[word] &= !bit;
+        let (word, bit) = self.bit_of(span.addr());
+        *word &= !bit;
         self.release_spare();
         self.spare = NonNull::new(span);
         free

@@ -19,6 +19,7 @@ use core::alloc::Layout;
 use core::ptr::NonNull;
 
 use areas::Areas;
+pub use areas::bitmap_words;
 use cache::Cache;
 use talc::base::CHUNK_UNIT;
 
@@ -62,11 +63,20 @@ impl Heap {
         }
     }
 
+    /// Lets the memory of the heap lie further apart. `bitmap` has [`bitmap_words`] for the new window.
+    ///
+    /// # Panics
+    /// If the heap has memory already, or the bitmap has another length.
+    pub fn widen(&mut self, bitmap: &'static mut [u64]) {
+        self.areas.widen(bitmap);
+    }
+
     /// Adds memory to the heap permanently. Except for a few words, it is not accessed before it is
     /// allocated.
     ///
     /// # Safety
-    /// Nobody else uses the memory from now on, and all memory of a heap is within 4 GiB.
+    /// Nobody else uses the memory from now on, and all memory of a heap is within its window: 4 GiB, unless
+    /// [`Heap::widen`] was called.
     pub unsafe fn give(&mut self, start: NonNull<u8>, bytes: usize) {
         // SAFETY: as the caller says.
         if unsafe { self.areas.give(start, bytes) } {

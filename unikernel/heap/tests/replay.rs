@@ -85,3 +85,31 @@ fn memory_comes_in_pieces() {
     assert!(heap.allocate(large).is_some() && heap.allocate(large).is_some());
     assert_eq!(heap.status().capacity, 2 * MEMORY_BYTES);
 }
+
+#[test]
+fn memory_may_lie_further_apart_than_4_gib() {
+    const PART_BYTES: usize = 1 << 20;
+    const DISTANCE: usize = 4 << 30;
+    // The host does not provide the pages in between, because they are never touched.
+    let memory = Box::leak(Box::<[u8]>::new_uninit_slice(DISTANCE + PART_BYTES));
+    let start = NonNull::from_mut(memory).cast::<u8>();
+    let mut heap = Box::new(Heap::new());
+    heap.widen(vec![1; heap::bitmap_words(DISTANCE + PART_BYTES)].leak());
+    // SAFETY: both parts lie in the memory, which is nobody else's.
+    [0, DISTANCE].into_iter().for_each(|at| unsafe { heap.give(start.add(at), PART_BYTES) });
+    let mut random = Prng::new(1);
+    let fill = |heap: &mut Heap, random: &mut Prng| {
+        let next = || {
+            let layout = layout(if random.chance(1, 40) { 8_000 } else { 200 });
+            Some((heap.allocate(layout)?, layout))
+        };
+        std::iter::from_fn(next).collect::<Vec<_>>()
+    };
+    for _ in 0..20 {
+        let blocks = fill(&mut heap, &mut random);
+        assert!(heap.status().in_use > PART_BYTES * 3 / 2, "{:?}", heap.status());
+        // SAFETY: each was just allocated with this layout.
+        blocks.into_iter().for_each(|(block, layout)| unsafe { heap.deallocate(block, layout) });
+    }
+    assert!(heap.allocate(layout(PART_BYTES / 2)).is_some(), "the free blocks have merged");
+}

@@ -11,7 +11,7 @@ use virtio::transport::{
 use crate::interrupts::Interrupts;
 use crate::paging::map_registers;
 use crate::serial::Serial;
-use crate::{mmio, pci};
+use crate::{boot, mmio, pci};
 
 /// Why a device cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +55,9 @@ pub fn on_pci<E: From<DiscoveryError>>(
                 continue;
             }
         };
-        if device.has_line() {
+        if !interrupts_us(found.device_type) {
+            // It is polled, or not used.
+        } else if device.has_line() {
             let line = pci::interrupt_line(found.device_function.device);
             line.and_then(|line| interrupts.line(line)).ok_or(DiscoveryError::NoInterruptLine)?;
         } else {
@@ -64,6 +66,10 @@ pub fn on_pci<E: From<DiscoveryError>>(
         take(found.device_type, device)?;
     }
     Ok(())
+}
+
+fn interrupts_us(kind: DeviceType) -> bool {
+    matches!(kind, DeviceType::Network | DeviceType::Block)
 }
 
 /// Each queue in use has an interrupt of its own. Configuration changes share one among all devices.
@@ -101,7 +107,8 @@ pub fn send_pair_to(nic: &mut PciDevice, pair: u16, message: crate::interrupts::
     })
 }
 
-/// Prepares the devices described on the command line, and passes them to `take`, one by one.
+/// Prepares the devices described on the command line, or else in the ACPI tables, and passes them to
+/// `take`, one by one.
 ///
 /// # Errors
 /// If `take` fails.
@@ -110,11 +117,13 @@ pub fn on_board<E>(
     interrupts: &mut Interrupts,
     mut take: impl FnMut(DeviceType, MmioTransport<'static>) -> Result<(), E>,
 ) -> Result<(), E> {
-    for index in command_line.split_ascii_whitespace().filter_map(mmio::parse) {
+    let named = command_line.split_ascii_whitespace().filter_map(mmio::parse);
+    let is_any_named = named.clone().next().is_some();
+    for index in named.chain(boot::tables().virtio.iter().copied().filter(|_| !is_any_named)) {
         let Some(base) = map_registers(index.base, MMIO_BYTES) else { continue };
         // SAFETY: the machine says that a device's registers are there, and they are mapped.
         let Ok((kind, transport)) = (unsafe { open_mmio(base) }) else { continue };
-        if interrupts.line(index.line).is_some() {
+        if !interrupts_us(kind) || interrupts.line(index.line).is_some() {
             take(kind, transport)?;
         }
     }

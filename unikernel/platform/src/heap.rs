@@ -38,12 +38,17 @@ pub fn capacity() -> usize {
     HEAP.with(|heap| heap.status().capacity)
 }
 
+/// See [`heap::Heap::widen`].
+pub(crate) fn widen(bitmap: &'static mut [u64]) {
+    HEAP.with(|heap| heap.widen(bitmap));
+}
+
 /// Adds memory to the heap permanently. Except for a few words, it is not accessed before it is used.
 ///
 /// # Safety
-/// It is RAM that `entry.s` maps, and used by nobody else from now on.
+/// It is mapped RAM within the window of the heap, and used by nobody else from now on.
 pub(crate) unsafe fn give(start: NonNull<u8>, bytes: usize) {
-    // SAFETY: as the caller says; what `entry.s` maps are 4 GiB.
+    // SAFETY: as the caller says.
     HEAP.with(|heap| unsafe { heap.give(start, bytes) });
 }
 

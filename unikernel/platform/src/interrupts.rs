@@ -36,7 +36,7 @@ const _: () = assert!(VECTOR_CHANGE < VECTOR_TICK_FIRST);
 const _: () = assert!(PROCESSORS_MAX <= (VECTOR_CALL_FIRST - VECTOR_TICK_FIRST) as usize);
 
 /// The interrupt line of COM1.
-const LINE_COM1: u8 = 4;
+const LINE_COM1: u32 = 4;
 
 /// Number of interrupts of a processor, except for its timer, and number of timer interrupts. The counters
 /// of each processor have their own cache line.
@@ -112,11 +112,14 @@ impl Interrupts {
         message_to(apic::id(), VECTOR_CHANGE)
     }
 
-    /// Unmasks the interrupt line `line`.
-    pub fn line(&mut self, line: u8) -> Option<()> {
-        let vector = self.take_vector()?;
-        ioapic::route(line, vector, apic::id());
-        Some(())
+    /// Unmasks the interrupt line `line`; `None` if the machine has none, or all vectors are in use.
+    pub fn line(&mut self, line: u32) -> Option<()> {
+        ioapic::route(line, self.take_vector()?, apic::id())
+    }
+
+    /// Unmasks a line whose interrupts count among the [`changes`], if the machine has it.
+    pub(crate) fn change_line(&self, line: u32) {
+        ioapic::route(line, VECTOR_CHANGE, apic::id());
     }
 }
 
@@ -158,7 +161,8 @@ pub fn counts() -> (u64, u64) {
     (devices(0), ticks(0))
 }
 
-/// Number of interrupts for configuration changes: a link has changed, or a device needs a reset.
+/// Number of interrupts for configuration changes: a link has changed, a device needs a reset, or a button
+/// was pressed.
 pub fn changes() -> u64 {
     CHANGES.load(Ordering::Relaxed)
 }

@@ -1,7 +1,11 @@
-//! The I/O APIC, which maps interrupt lines to vectors.
+//! The I/O APICs, which map interrupt lines to vectors.
 
-/// Its address on all supported machines; `entry.s` maps it.
-const REGISTERS: usize = 0xfec0_0000;
+use acpi::IoApic;
+
+use crate::boot;
+
+/// The first one, on all supported machines. `entry.s` maps all of them.
+const FIRST: IoApic = IoApic { address: 0xfec0_0000, first_line: 0 };
 /// Offset of the data window; the register number is written to offset 0.
 const WINDOW: usize = 0x10;
 /// The first redirection register; there are two for each line.
@@ -13,35 +17,40 @@ const VERSION: u32 = 0x01;
 const MASKED: u32 = 1 << 16;
 
 /// Selects a register, and returns the window to access it.
-fn select(register: u32) -> *mut u32 {
-    let select = core::ptr::with_exposed_provenance_mut::<u32>(REGISTERS);
+fn select(apic: IoApic, register: u32) -> *mut u32 {
+    let select = core::ptr::with_exposed_provenance_mut::<u32>(apic.address as usize);
     // SAFETY: the registers are mapped there, and the node has one thread.
     unsafe { select.write_volatile(register) };
-    core::ptr::with_exposed_provenance_mut::<u32>(REGISTERS + WINDOW)
+    select.wrapping_byte_add(WINDOW)
 }
 
-fn read(register: u32) -> u32 {
+fn write(apic: IoApic, register: u32, value: u32) {
     // SAFETY: as above.
-    unsafe { select(register).read_volatile() }
+    unsafe { select(apic, register).write_volatile(value) };
 }
 
-fn write(register: u32, value: u32) {
+fn last_input(apic: IoApic) -> u32 {
     // SAFETY: as above.
-    unsafe { select(register).write_volatile(value) };
+    (unsafe { select(apic, VERSION).read_volatile() }) >> 16 & 0xff
 }
 
-/// Masks all lines. The kernel has unmasked them, and a device on the PCI bus would interrupt twice, because
-/// it also uses a legacy line.
+/// Masks all lines. The kernel has unmasked those of the first I/O APIC, and a device on the PCI bus would
+/// interrupt twice, because it also uses a legacy line.
 pub(crate) fn mask_all() {
-    let last = read(VERSION) >> 16 & 0xff;
-    for line in 0..=last {
-        write(REDIRECTION + 2 * line, MASKED);
+    for input in 0..=last_input(FIRST) {
+        write(FIRST, REDIRECTION + 2 * input, MASKED);
     }
 }
 
-/// Routes `line` to `vector` on the processor `apic_id`: fixed, edge-triggered, active high, unmasked.
-pub(crate) fn route(line: u8, vector: u8, apic_id: u8) {
-    let register = REDIRECTION + 2 * u32::from(line);
-    write(register + 1, u32::from(apic_id) << 24);
-    write(register, u32::from(vector));
+/// Routes `line` to `vector` on the processor `apic_id`: fixed, edge-triggered, active high, unmasked. `None`
+/// if the machine has no such line.
+pub(crate) fn route(line: u32, vector: u8, apic_id: u8) -> Option<()> {
+    let input = |apic: &IoApic| {
+        line.checked_sub(apic.first_line).filter(|input| *input <= last_input(*apic))
+    };
+    let mut all = boot::tables().io_apics.iter().chain([&FIRST]);
+    let (apic, input) = all.find_map(|apic| Some((*apic, input(apic)?)))?;
+    write(apic, REDIRECTION + 2 * input + 1, u32::from(apic_id) << 24);
+    write(apic, REDIRECTION + 2 * input, u32::from(vector));
+    Some(())
 }

@@ -1,11 +1,13 @@
 //! KVM's paravirtual clock (Linux, Documentation/virt/kvm/x86/msr.rst). It tells the frequency of the
 //! time-stamp counter, the date, and when the hypervisor has changed the machine's time.
 
+use core::arch::x86_64::{__cpuid, CpuidResult};
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use x86_64::registers::model_specific::Msr;
 
-const FEATURES: u32 = 0x4000_0001;
+/// Where the leaves of CPUID with KVM's name and features may begin: it moves them if it imitates Hyper-V.
+const LEAVES: [u32; 2] = [0x4000_0000, 0x4000_0100];
 const FEATURE_CLOCKSOURCE2: u32 = 1 << 3;
 const WALL_CLOCK_NEW: u32 = 0x4b56_4d00;
 const SYSTEM_TIME_NEW: u32 = 0x4b56_4d01;
@@ -38,13 +40,22 @@ static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 
 /// Whether the hypervisor is KVM.
 pub(crate) fn is_hypervisor() -> bool {
-    let hypervisor = raw_cpuid::CpuId::new().get_hypervisor_info();
-    hypervisor.is_some_and(|info| info.identify() == raw_cpuid::Hypervisor::KVM)
+    features().is_some()
+}
+
+fn features() -> Option<u32> {
+    raw_cpuid::CpuId::new().get_hypervisor_info()?;
+    let name = |leaf| {
+        let CpuidResult { ebx, ecx, edx, .. } = __cpuid(leaf);
+        [ebx, ecx, edx].map(u32::to_le_bytes)
+    };
+    let first = LEAVES.into_iter().find(|leaf| name(*leaf).as_flattened() == b"KVMKVMKVM\0\0\0")?;
+    Some(__cpuid(first + 1).eax)
 }
 
 /// Enables the clock, if there is one. Called once, at boot.
 pub(crate) fn enable() {
-    if is_hypervisor() && core::arch::x86_64::__cpuid(FEATURES).eax & FEATURE_CLOCKSOURCE2 != 0 {
+    if features().is_some_and(|features| features & FEATURE_CLOCKSOURCE2 != 0) {
         let address = (&raw const TIME).expose_provenance() as u64;
         // SAFETY: KVM said that it has this register. It writes to the static, which has room.
         unsafe { Msr::new(SYSTEM_TIME_NEW).write(address | 1) };

@@ -17,6 +17,7 @@ extern crate hermit;
 mod apic;
 pub mod backtrace;
 pub mod boot;
+pub mod buttons;
 mod calibration;
 pub mod clock;
 pub mod continuity;

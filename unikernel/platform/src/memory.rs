@@ -3,12 +3,13 @@
 //!
 //! Memory is identity-mapped, so no address translation is needed.
 
+use core::ops::Range;
 use core::ptr::NonNull;
 use core::sync::atomic::{AtomicU64, Ordering};
 
 use pool::{PAGE_BYTES, Region};
 
-use crate::heap;
+use crate::{heap, paging};
 
 /// Minimum size of the arena. It contains packet buffers, disk buffers and rings: 512 x 4 KiB, 32 x 64 KiB,
 /// and queues, with a margin.
@@ -25,6 +26,14 @@ const ARENA_PART: u64 = 8;
 /// third of a MiB for each further processor. The heap gets the rest.
 const KERNEL_BYTES: u64 = 8 << 20;
 
+/// Room for the tables of memory above 4 GiB: a page for each GiB, and the bitmap of the heap.
+const HIGH_TABLES_BYTES: u64 = 2 << 20;
+const _: () = assert!(
+    (paging::MEMORY_END_MAX >> 18)
+        + 8 * ::heap::bitmap_words(paging::MEMORY_END_MAX as usize) as u64
+        <= HIGH_TABLES_BYTES
+);
+
 /// SeaBIOS runs its initialisation right below the memory that it reserves at the top for a while. Its size
 /// depends on the version and the machine.
 const FIRMWARE_RESERVED_BYTES: [u64; 2] = [256 << 10, 16 << 20];
@@ -35,11 +44,40 @@ static ARENA_START: AtomicU64 = AtomicU64::new(0);
 /// Size of the arena. Written before its start.
 static ARENA_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// Divides the memory after the image, and returns the end of the kernel's part.
+/// Maps ranges of RAM above 4 GiB, and gives them to the heap. The tables for that are put at `free`; returns
+/// their end.
 ///
 /// # Safety
-/// The memory is RAM that `entry.s` maps and nobody uses, and this is called once, before the kernel runs.
-pub(crate) unsafe fn divide(image_end: u64, memory_end: u64) -> u64 {
+/// The ranges are whole pages of RAM, and so are [`HIGH_TABLES_BYTES`] at `free`, which `entry.s` maps.
+/// Nobody uses them, and the heap has no memory yet.
+unsafe fn add_high(ranges: impl Iterator<Item = Range<u64>> + Clone, free: u64) -> u64 {
+    let Some(end) = ranges.clone().map(|range| range.end).max() else { return free };
+    let (count, words) = (paging::directories(end), ::heap::bitmap_words(end as usize));
+    let directories = core::ptr::with_exposed_provenance_mut::<paging::Table>(free as usize);
+    // SAFETY: as the caller says; the limit of the memory keeps both within `HIGH_TABLES_BYTES`.
+    unsafe {
+        let bitmap = directories.add(count).cast::<u64>();
+        directories.write_bytes(0, count);
+        heap::widen(core::slice::from_raw_parts_mut(bitmap, words));
+        for range in ranges {
+            paging::map_memory(range.clone(), core::slice::from_raw_parts(directories, count));
+            give_to_heap(range.start, range.end);
+        }
+    }
+    free + HIGH_TABLES_BYTES
+}
+
+/// Divides the memory after the image, and returns the end of the kernel's part. `high` is the RAM above
+/// 4 GiB.
+///
+/// # Safety
+/// The memory is RAM that `entry.s` maps and nobody uses, and this is called once, before the heap has
+/// any memory.
+pub(crate) unsafe fn divide(
+    image_end: u64,
+    memory_end: u64,
+    high: impl Iterator<Item = Range<u64>> + Clone,
+) -> u64 {
     // SAFETY: as the caller says.
     unsafe { erase_firmware_code(image_end, memory_end) };
     let kernel_end = image_end + KERNEL_BYTES;
@@ -51,8 +89,9 @@ pub(crate) unsafe fn divide(image_end: u64, memory_end: u64) -> u64 {
     }
     ARENA_BYTES.store(arena_bytes & !(PAGE_BYTES as u64 - 1), Ordering::Relaxed);
     ARENA_START.store(arena_start, Ordering::Relaxed);
+    let has_room = arena_start - kernel_end > HIGH_TABLES_BYTES;
     // SAFETY: as the caller says, and neither the kernel nor a device hears of it.
-    unsafe { give_to_heap(kernel_end, arena_start) };
+    unsafe { give_to_heap(add_high(high.filter(|_| has_room), kernel_end), arena_start) };
     kernel_end
 }
 
@@ -79,7 +118,7 @@ unsafe fn erase_firmware_code(start: u64, end: u64) {
 /// Adds a memory range to the heap.
 ///
 /// # Safety
-/// It is RAM that `entry.s` maps, and used by nobody else from now on.
+/// It is mapped RAM, and used by nobody else from now on.
 pub(crate) unsafe fn give_to_heap(start: u64, end: u64) {
     let memory = core::ptr::with_exposed_provenance_mut(start as usize);
     if let Some(memory) = NonNull::new(memory) {

@@ -1,6 +1,7 @@
-//! Makes device registers reachable. `entry.s` maps the first 4 GiB to themselves; registers above that get
-//! a place in the GiB that follows, because their own addresses may be those of the kernel's stacks.
+//! Maps what lies above the first 4 GiB, which `entry.s` maps to themselves. RAM keeps its address. Registers
+//! get a place in a window, because their own addresses may be those of the kernel's stacks.
 
+use core::ops::Range;
 use core::ptr::{NonNull, with_exposed_provenance_mut};
 use core::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,11 +9,38 @@ use x86_64::structures::paging::PageTableFlags as Flags;
 
 /// Size of the memory that `entry.s` maps to itself.
 pub(crate) const MAPPED_BYTES: u64 = 4 << 30;
-const PAGE_BYTES: u64 = 2 << 20;
+/// RAM above this address is not used. It leaves 64 GiB and the hole for devices.
+pub(crate) const MEMORY_END_MAX: u64 = 68 << 30;
+pub(crate) const PAGE_BYTES: u64 = 2 << 20;
+/// What a page directory maps.
+const DIRECTORY_BYTES: u64 = 1 << 30;
+const WINDOW_START: u64 = 511 * DIRECTORY_BYTES;
+
+/// A table of the page hierarchy.
+pub(crate) type Table = [AtomicU64; 512];
 
 unsafe extern "C" {
-    /// The page directory of the fifth GiB, which `entry.s` links and leaves empty.
-    safe static boot_window: [AtomicU64; 512];
+    /// The table with an entry for each GiB.
+    safe static boot_level3: Table;
+    /// The page directory of the window, which `entry.s` links and leaves empty.
+    safe static boot_window: Table;
+}
+
+/// The number of page directories for RAM that ends at this address.
+pub(crate) fn directories(end: u64) -> usize {
+    end.saturating_sub(MAPPED_BYTES).div_ceil(DIRECTORY_BYTES) as usize
+}
+
+/// Maps whole pages of RAM above 4 GiB. `directories` are zeroed pages, the same for all calls.
+pub(crate) fn map_memory(range: Range<u64>, directories: &'static [Table]) {
+    let (table, page) = (Flags::PRESENT | Flags::WRITABLE, Flags::HUGE_PAGE | Flags::NO_EXECUTE);
+    for address in range.step_by(PAGE_BYTES as usize) {
+        let directory = &directories[((address - MAPPED_BYTES) / DIRECTORY_BYTES) as usize];
+        let entry = &directory[(address % DIRECTORY_BYTES / PAGE_BYTES) as usize];
+        entry.store(address | (table | page).bits(), Ordering::SeqCst);
+        let link = directory.as_ptr().expose_provenance() as u64 | table.bits();
+        boot_level3[(address / DIRECTORY_BYTES) as usize].store(link, Ordering::SeqCst);
+    }
 }
 
 /// The address of `length` bytes of registers; `None` if the processor cannot address them, or there is no
@@ -38,5 +66,5 @@ fn map_high(start: u64, end: u64) -> Option<u64> {
         // The entry was absent, so no translation is cached.
         entry.store((page * PAGE_BYTES) | flags.bits(), Ordering::SeqCst);
     }
-    Some(MAPPED_BYTES + first as u64 * PAGE_BYTES + start % PAGE_BYTES)
+    Some(WINDOW_START + first as u64 * PAGE_BYTES + start % PAGE_BYTES)
 }

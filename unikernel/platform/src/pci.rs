@@ -21,7 +21,8 @@ impl ConfigurationPorts {
     /// Takes the ports; `None` after the first call, and on a machine without PCI.
     pub fn take() -> Option<ConfigurationPorts> {
         // In older versions of Firecracker, a missing port returns whatever was last written to any port.
-        if boot::has_word(|word| word.starts_with(mmio::WORD)) {
+        if boot::has_word(|word| word.starts_with(mmio::WORD)) || !boot::tables().virtio.is_empty()
+        {
             return None;
         }
         let absent = {
@@ -67,6 +68,6 @@ impl ConfigurationAccess for ConfigurationPorts {
 /// The interrupt line of a device's pin A, on the chipset ICH9 of QEMU's q35: the pins are distributed over
 /// the lines E to H, which are lines 20 to 23 of the I/O APIC. From slot 25 on the firmware decides; these
 /// slots are not supported.
-pub fn interrupt_line(device: u8) -> Option<u8> {
-    (device < 25).then_some(20 + device % 4)
+pub fn interrupt_line(device: u8) -> Option<u32> {
+    (device < 25).then_some(20 + u32::from(device) % 4)
 }

@@ -183,8 +183,8 @@ fn list<I>(commands: &[&Command<I>]) -> String {
     names.iter().zip(commands).map(line).collect()
 }
 
-/// The Levenshtein distance of two words.
-fn distance(left: &str, right: &str) -> usize {
+/// The Levenshtein distance of two words. Only the first 32 characters of `right` count.
+pub fn distance(left: &str, right: &str) -> usize {
     let right: Vec<_> = right.chars().take(32).collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (above, letter) in left.chars().enumerate() {

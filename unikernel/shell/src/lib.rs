@@ -33,7 +33,7 @@ pub mod keys;
 pub mod report;
 pub mod words;
 
-pub use commands::{Command, CommandTable, Match};
+pub use commands::{Command, CommandTable, Match, distance};
 pub use console::{Console, Line, Source};
 pub use editor::LINE_MAX;
 pub use report::{Listing, ListingBuilder, Record, Report, Value};

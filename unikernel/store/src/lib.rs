@@ -119,6 +119,7 @@ extern crate alloc;
 pub mod anatomy;
 mod batch;
 mod bodies;
+mod claim;
 mod error;
 mod extensions;
 mod finding;
@@ -142,6 +143,7 @@ mod usage;
 mod volume;
 mod writing;
 
+pub use claim::Claim;
 pub use error::{
     CompactError, Damage, Failure, PersistError, ReadError, RepairError, ResetError, SnapshotError,
     Where,

@@ -47,6 +47,7 @@ impl FakeDisk {
             configuration: [sectors.to_le_bytes(), 512_u64.to_le_bytes()].concat(),
             interrupts: InterruptKind::Message,
             ignores_reset: false,
+            fails_reset: false,
             refuses_features: false,
             refuses_queues: false,
             keeps_queues: false,

@@ -33,6 +33,7 @@ impl FakeNetwork {
             configuration,
             interrupts: InterruptKind::Message,
             ignores_reset: false,
+            fails_reset: false,
             refuses_features: false,
             refuses_queues: false,
             keeps_queues: false,

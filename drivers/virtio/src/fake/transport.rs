@@ -36,6 +36,8 @@ pub struct FakeOptions {
     pub interrupts: InterruptKind,
     /// Never completes a reset.
     pub ignores_reset: bool,
+    /// Reports `FAILED` when it ignores a reset (like Firecracker).
+    pub fails_reset: bool,
     /// Rejects all features.
     pub refuses_features: bool,
     /// Does not enable queues.
@@ -147,6 +149,11 @@ impl FakeDevice {
     /// Number of resets. Each of them makes the device forget the chains that it held.
     pub fn resets(&self) -> u64 {
         self.0.registers().resets
+    }
+
+    /// Number of reads of the status register.
+    pub fn status_reads(&self) -> u64 {
+        self.0.status_reads.load(Ordering::Relaxed)
     }
 
     /// Changes the options.
@@ -263,6 +270,8 @@ impl virtio_drivers::transport::Transport for FakeTransport {
             registers.rings.fill_with(|| None);
             registers.unset.fill(false);
             registers.line = 0;
+        } else if registers.options.fails_reset {
+            registers.status |= DeviceStatus::FAILED;
         }
     }
 

@@ -1,18 +1,24 @@
 //! Finds the devices on the bus or the board, identifies and starts them.
 
-use core::fmt::{self, Write};
+use alloc::vec::Vec;
+use core::fmt;
 
+use base::Duration;
 use base::limits::{OUTSIDE_RECEIVE_BUFFERS, RING_SIZE, cluster_receive_buffers};
 use node::Settings;
+use platform::buttons::Buttons;
+use platform::clock::Clock;
 use platform::devices::{self, DiscoveryError};
+use platform::entropy::Seed;
 use platform::interrupts::Interrupts;
 use platform::pci;
-use platform::serial::Serial;
 use pool::{Pool, Region};
 use virtio::blk::{BlkConfig, WithoutFlush};
 use virtio::net::NetConfig;
 use virtio::transport::{DeviceType, MmioTransport, PciDevice, Transport};
-use virtio::{InitError, VirtioBlk, VirtioNet};
+use virtio::{InitError, VirtioBlk, VirtioNet, rng};
+
+use crate::{disks, note};
 
 /// NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
 const MAC_PREFIX: [u8; 2] = [0x02, 0x77];
@@ -22,6 +28,9 @@ const MAC_OUTSIDE: u8 = 1;
 /// A small batch of the store has this many writes, and its flush waits for all of them.
 const BATCH_WRITES: u16 = 4;
 
+/// How long the entropy device may take.
+const SEED_WITHIN: Duration = Duration::from_secs(2);
+
 /// The devices of a node. All use the same transport: PCI, or MMIO on machines without a PCI bus.
 pub struct Devices<T: Transport> {
     /// The NIC on the cluster network.
@@ -30,6 +39,18 @@ pub struct Devices<T: Transport> {
     pub outside: Option<VirtioNet<T>>,
     /// The disk.
     pub disk: VirtioBlk<T>,
+    /// The requests of the hypervisor to shut down.
+    pub buttons: Buttons,
+}
+
+/// The devices, and what was read from them.
+pub struct Found<T: Transport> {
+    /// The devices that stay in use.
+    pub devices: Devices<T>,
+    /// The first sectors of the disk.
+    pub front: Vec<u8>,
+    /// The bits of the entropy device, if there is one.
+    pub seed: Option<Seed>,
 }
 
 /// Why the devices cannot be used.
@@ -38,6 +59,10 @@ pub enum DeviceError {
     Missing(&'static str),
     /// There are two devices of a kind.
     Twice(&'static str),
+    /// Two disks have data of this node.
+    TwoDisks,
+    /// A NIC announces this MTU, which is too small.
+    Narrow(&'static str, u16),
     /// A device cannot be used.
     Unusable(&'static str, InitError),
     /// A NIC whose MAC address does not identify its network.
@@ -58,6 +83,16 @@ impl fmt::Display for DeviceError {
             DeviceError::Missing(device) => write!(f, "there is no {device}"),
             DeviceError::Unready(error) => write!(f, "{error}"),
             DeviceError::Twice(device) => write!(f, "there are two: {device}"),
+            DeviceError::TwoDisks => {
+                f.write_str("two disks have data of this node: detach the older one")
+            }
+            DeviceError::Narrow(device, mtu) => {
+                write!(
+                    f,
+                    "the {device} has an MTU of {mtu}: it needs {} or more",
+                    Settings::MTU_MIN
+                )
+            }
             DeviceError::Unusable(device, error) => {
                 write!(f, "the {device} cannot be used: {error}")
             }
@@ -69,61 +104,78 @@ impl fmt::Display for DeviceError {
 }
 
 /// The devices found so far.
-struct Finder<'a, T: Transport> {
+pub struct Finder<'a, T: Transport> {
     arena: &'a mut Option<Region>,
     packets: &'a Pool,
+    blocks: &'a Pool,
     settings: &'a Settings,
     cluster: Option<VirtioNet<T>>,
     outside: Option<VirtioNet<T>>,
-    disk: Option<VirtioBlk<T>>,
+    disks: Vec<Result<VirtioBlk<T>, InitError>>,
+    seed: Option<Seed>,
 }
 
-/// Finds and starts the devices on the PCI bus.
-///
-/// # Errors
-/// If a required device is missing or cannot be used.
-#[optimize(size)]
-pub fn on_pci(
-    ports: pci::ConfigurationPorts,
-    interrupts: &mut Interrupts,
-    arena: &mut Option<Region>,
-    packets: &Pool,
-    settings: &Settings,
-) -> Result<Devices<PciDevice>, DeviceError> {
-    let mut finder = Finder::new(arena, packets, settings);
-    devices::on_pci(ports, interrupts, |kind, device| finder.take(kind, device))?;
-    finder.complete()
+impl Finder<'_, PciDevice> {
+    /// Finds and starts the devices on the PCI bus.
+    ///
+    /// # Errors
+    /// If a required device is missing or cannot be used.
+    #[optimize(size)]
+    pub fn on_pci(
+        mut self,
+        ports: pci::ConfigurationPorts,
+        interrupts: &mut Interrupts,
+    ) -> Result<Found<PciDevice>, DeviceError> {
+        devices::on_pci(ports, interrupts, |kind, device| self.take(kind, device))?;
+        self.complete(interrupts)
+    }
 }
 
-/// Finds and starts the MMIO devices that the command line describes.
-///
-/// # Errors
-/// If a required device is missing or cannot be used.
-#[optimize(size)]
-pub fn on_board(
-    command_line: &str,
-    interrupts: &mut Interrupts,
-    arena: &mut Option<Region>,
-    packets: &Pool,
-    settings: &Settings,
-) -> Result<Devices<MmioTransport<'static>>, DeviceError> {
-    let mut finder = Finder::new(arena, packets, settings);
-    devices::on_board(command_line, interrupts, |kind, device| finder.take(kind, device))?;
-    finder.complete()
+impl Finder<'_, MmioTransport<'static>> {
+    /// Finds and starts the MMIO devices.
+    ///
+    /// # Errors
+    /// If a required device is missing or cannot be used.
+    #[optimize(size)]
+    pub fn on_board(
+        mut self,
+        command_line: &str,
+        interrupts: &mut Interrupts,
+    ) -> Result<Found<MmioTransport<'static>>, DeviceError> {
+        devices::on_board(command_line, interrupts, |kind, device| self.take(kind, device))?;
+        self.complete(interrupts)
+    }
 }
 
 impl<'a, T: Transport> Finder<'a, T> {
-    fn new(arena: &'a mut Option<Region>, packets: &'a Pool, settings: &'a Settings) -> Self {
-        Finder { arena, packets, settings, cluster: None, outside: None, disk: None }
+    /// Starts without any. The drivers take their rings from `arena`, and their buffers from the pools.
+    pub fn new(
+        arena: &'a mut Option<Region>,
+        packets: &'a Pool,
+        blocks: &'a Pool,
+        settings: &'a Settings,
+    ) -> Self {
+        Finder {
+            arena,
+            packets,
+            blocks,
+            settings,
+            cluster: None,
+            outside: None,
+            disks: Vec::new(),
+            seed: None,
+        }
     }
 
     fn take(&mut self, kind: DeviceType, transport: T) -> Result<(), DeviceError> {
         match kind {
-            DeviceType::Network => self.take_nic(transport),
+            DeviceType::Network => self.take_nic(transport)?,
             DeviceType::Block => self.take_disk(transport),
+            DeviceType::EntropySource => self.take_seed(transport),
             // Other devices are ignored.
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 
     fn take_nic(&mut self, transport: T) -> Result<(), DeviceError> {
@@ -141,9 +193,12 @@ impl<'a, T: Transport> Finder<'a, T> {
             devices::cut(arena, bytes)
         })
         .map_err(|error| DeviceError::Unusable(name, error))?;
-        // Informational only, so errors on the serial port are ignored.
-        let (rings, offloads) = (nic.ring_format(), nic.offloads());
-        let _ = writeln!(Serial::new(), "coterie: {name}: {rings} rings, {offloads}");
+        note(&format_args!("{name}: {} rings, {}", nic.ring_format(), nic.offloads()));
+        match nic.mtu() {
+            mtu @ ..Settings::MTU_MIN => return Err(DeviceError::Narrow(name, mtu)),
+            mtu @ Settings::MTU_MIN..Settings::MTU_MAX => note(&format_args!("{name}: MTU {mtu}")),
+            _ => {}
+        }
         let [first, second, kind, ..] = nic.mac().0;
         if [first, second] != MAC_PREFIX || kind > MAC_OUTSIDE {
             return Err(DeviceError::Stranger(nic.mac()));
@@ -154,7 +209,7 @@ impl<'a, T: Transport> Finder<'a, T> {
         }
     }
 
-    fn take_disk(&mut self, transport: T) -> Result<(), DeviceError> {
+    fn take_disk(&mut self, transport: T) {
         let without_flush = match self.settings.without_flush {
             true => WithoutFlush::Accept,
             false => WithoutFlush::Refuse,
@@ -162,20 +217,33 @@ impl<'a, T: Transport> Finder<'a, T> {
         let config =
             BlkConfig { without_flush, coalesced_writes: BATCH_WRITES, ..BlkConfig::default() };
         let arena = &mut *self.arena;
-        let disk = VirtioBlk::new(transport, config, |bytes| devices::cut(arena, bytes))
-            .map_err(|error| DeviceError::Unusable("disk", error))?;
-        match self.disk.replace(disk) {
-            None => Ok(()),
-            Some(_) => Err(DeviceError::Twice("disk")),
+        self.disks.push(VirtioBlk::new(transport, config, |bytes| devices::cut(arena, bytes)));
+    }
+
+    fn take_seed(&mut self, transport: T) {
+        let (arena, clock) = (&mut *self.arena, Clock::new());
+        let deadline = clock.now() + SEED_WITHIN;
+        match rng::read_seed(
+            transport,
+            |bytes| devices::cut(arena, bytes),
+            || clock.now() > deadline,
+        ) {
+            Ok(bytes) => {
+                self.seed =
+                    Some(core::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
+            }
+            // The processor may have random numbers.
+            Err(error) => note(&format_args!("virtio-rng is ignored: {error}")),
         }
     }
 
-    fn complete(self) -> Result<Devices<T>, DeviceError> {
-        Ok(Devices {
-            cluster: self.cluster.ok_or(DeviceError::Missing("NIC of the cluster (02:77:00:…)"))?,
-            outside: self.outside,
-            disk: self.disk.ok_or(DeviceError::Missing("disk"))?,
-        })
+    fn complete(self, interrupts: &Interrupts) -> Result<Found<T>, DeviceError> {
+        let cluster =
+            self.cluster.ok_or(DeviceError::Missing("NIC of the cluster (02:77:00:…)"))?;
+        let (disk, front) = disks::choose(self.disks, self.blocks, self.settings)?;
+        let devices =
+            Devices { cluster, outside: self.outside, disk, buttons: Buttons::enable(interrupts) };
+        Ok(Found { devices, front, seed: self.seed })
     }
 }
 

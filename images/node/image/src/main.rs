@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod devices;
+mod disks;
 mod moment;
 mod run;
 mod terminal;
@@ -25,11 +26,11 @@ use platform::power::{self, Exit};
 use platform::serial::Serial;
 use platform::{backtrace, boot, entropy, firmware, memory};
 use pool::{PAGE_BYTES, Pool};
-use store::{Kind, Table};
+use store::Kind;
 use virtio::transport::Transport;
 
-use block::{BlockDevice, BlockRequest, Operation, SECTOR_BYTES};
-use devices::{DeviceError, Devices};
+use block::BlockDevice;
+use devices::{DeviceError, Finder, Found};
 use moment::Moment;
 
 const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
@@ -45,6 +46,9 @@ const SMALL_HEAP_BYTES: usize = 48 << 20;
 /// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
 /// such files pass them as the initial RAM disk.
 const KEYS_FILE: &str = "opt/coterie/keys";
+
+const NO_ENTROPY: &str = "there is no source of random numbers: add a virtio-rng device, or choose a type \
+                          of processor with RDRAND";
 
 const INSTRUMENTS: Instruments = Instruments {
     clock: || Clock::new().now(),
@@ -66,11 +70,7 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         .and_then(Settings::parse)
         .unwrap_or_else(|error| refuse(Exit::Settings, &error));
     if let mib @ 1.. = boot::unused_memory_bytes() >> 20 {
-        // Informational only, so errors on the serial port are ignored.
-        let _ = writeln!(
-            Serial::new(),
-            "coterie: {mib} MiB of memory lie above 4 GiB and are not used"
-        );
+        note(&format_args!("{mib} MiB of memory are not used: a node uses at most 64 GiB"));
     }
     let mut arena = memory::take_arena();
     let mut pool = |buffers: usize, buffer_bytes: usize| {
@@ -93,13 +93,15 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
 
     match ConfigurationPorts::take() {
         Some(ports) => {
-            let found = devices::on_pci(ports, &mut interrupts, &mut arena, &packets, &settings);
+            let found = Finder::new(&mut arena, &packets, &blocks, &settings)
+                .on_pci(ports, &mut interrupts);
             memory::give_rest_to_heap(arena);
             start(found, settings, (packets, blocks, volumes), identity, clock)
         }
         None => {
             let line = boot::command_line().unwrap_or_default();
-            let found = devices::on_board(line, &mut interrupts, &mut arena, &packets, &settings);
+            let found = Finder::new(&mut arena, &packets, &blocks, &settings)
+                .on_board(line, &mut interrupts);
             memory::give_rest_to_heap(arena);
             start(found, settings, (packets, blocks, volumes), identity, clock)
         }
@@ -133,17 +135,22 @@ fn identity(settings: &Settings) -> Option<Identity> {
 /// Creates a node with these devices, and runs it until it stops.
 #[optimize(size)]
 fn start<T: Transport>(
-    found: Result<Devices<T>, DeviceError>,
+    found: Result<Found<T>, DeviceError>,
     mut settings: Settings,
     (packets, blocks, volumes): (Pool, Pool, Vec<(Kind, Pool)>),
     identity: Option<Identity>,
     clock: Clock,
 ) -> ! {
-    let mut devices = found.unwrap_or_else(|error| refuse(Exit::Device, &error));
+    let Found { mut devices, front, seed } =
+        found.unwrap_or_else(|error| refuse(Exit::Device, &error));
+    let [seed, high, low, _] =
+        entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
+    settings.mtu = settings.mtu.min(devices.cluster.mtu());
+    settings.outside_mtu =
+        devices.outside.iter().map(|nic| nic.mtu()).fold(settings.outside_mtu, u16::min);
     settings.wall_ms = settings.wall_ms.max(clock::unix_seconds().unwrap_or(0) * 1_000);
     let raft = settings.consensus();
     let all_sectors = devices.disk.capacity_sectors();
-    let front = read_front(&mut devices.disk, &blocks);
 
     let hardware = Hardware {
         identity,
@@ -153,51 +160,40 @@ fn start<T: Transport>(
         volumes: Vec::new(),
         disk_sectors: all_sectors,
         has_continuous_clock: clock.is_continuous(),
-        entropy: u128::from(entropy::random_u64()) << 64 | u128::from(entropy::random_u64()),
+        entropy: u128::from(high) << 64 | u128::from(low),
         instruments: Some(INSTRUMENTS),
     };
     let hardware = hardware.with_volumes(&front, &volumes);
     let moment = Moment::new(clock, raft.lease_reads);
-    let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());
+    let node = Node::new(settings, raft, hardware, seed, clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a
     // fortieth of the image.
     let stop = match node.map(ManuallyDrop::new) {
-        Ok(node) => run::run(node, devices, clock, moment),
+        Ok(node) => run::run(node, &mut devices, clock, moment),
         Err(stop) => stop,
     };
+    if let Stop::Disk(reason) | Stop::Device(reason) | Stop::Settings(reason) = &stop {
+        note(reason);
+    }
+    // This resets them, which tells the switch at once. It comes second, because a device may take its time.
+    drop(devices);
     match stop {
         Stop::PowerOff => power::exit(Exit::PowerOff),
         Stop::Restart => power::reset(),
-        Stop::Disk(reason) => refuse(Exit::Disk, &reason),
-        Stop::Device(reason) => refuse(Exit::Device, &reason),
-        Stop::Settings(reason) => refuse(Exit::Settings, &reason),
+        Stop::Disk(_) => power::exit(Exit::Disk),
+        Stop::Device(_) => power::exit(Exit::Device),
+        Stop::Settings(_) => power::exit(Exit::Settings),
     }
 }
 
-/// Reads the first sectors of the disk, which contain the partition table. This blocks, because nothing else
-/// is running yet.
-fn read_front(disk: &mut impl BlockDevice, blocks: &Pool) -> Vec<u8> {
-    let operation = Operation::Read { sector: 0, sectors: Table::FRONT_SECTORS as u32 };
-    let request = BlockRequest { tag: 0, operation, buffer: blocks.allocate() };
-    if disk.submit(request).is_err() {
-        refuse(Exit::Device, &"the disk takes no requests");
-    }
-    let ended = loop {
-        match disk.poll() {
-            Some(ended) => break ended,
-            None => core::hint::spin_loop(),
-        }
-    };
-    match (ended.result, ended.buffer) {
-        (Ok(()), Some(buffer)) => buffer[..Table::FRONT_SECTORS as usize * SECTOR_BYTES].to_vec(),
-        (Err(error), _) => refuse(Exit::Disk, &error),
-        (Ok(()), None) => refuse(Exit::Disk, &"the disk has kept a buffer"),
-    }
+/// Prints a line, before the node has its log or after it has stopped.
+fn note(text: &dyn Display) {
+    // Errors on the serial port are ignored: there is no other way to report them.
+    let _ = writeln!(Serial::new(), "coterie: {text}");
 }
 
 /// Prints why the node cannot run, in one line, and stops the machine.
 fn refuse(exit: Exit, reason: &dyn Display) -> ! {
-    // Errors on the serial port are ignored: there is no other way to report them.
-    let _ = writeln!(Serial::new(), "coterie: {reason}");
+    note(reason);
     power::exit(exit)
 }

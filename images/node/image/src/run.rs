@@ -8,6 +8,7 @@ use base::limits::{CLUSTER_NODES_MAX, CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANS
 use base::{Duration, Instant};
 use block::{BlockDevice, BlockRequest};
 use node::{MachineReport, Nic, NicReport, Node, Output, Stop};
+use platform::buttons::Button;
 use platform::clock::{self, Clock};
 use platform::idle::Idle;
 use platform::interrupts;
@@ -50,7 +51,7 @@ struct Waiting {
 #[inline(never)] // Its caller is optimised for size.
 pub fn run<T: Transport>(
     mut node: ManuallyDrop<Node>,
-    mut devices: Devices<T>,
+    devices: &mut Devices<T>,
     clock: Clock,
     mut moment: Moment,
 ) -> Stop {
@@ -71,7 +72,7 @@ pub fn run<T: Transport>(
             wall_at = now + Node::WALL_CLOCK_EVERY;
         }
         moment.now = now;
-        let received = take_input(&mut node, &mut devices, &mut terminal, burst, &mut moment);
+        let received = take_input(&mut node, devices, &mut terminal, burst, &mut moment);
         if let Some(stop) = moment.failure() {
             return stop;
         }
@@ -79,45 +80,55 @@ pub fn run<T: Transport>(
         if due.is_some_and(|due| due <= now) {
             node.handle_deadline(now);
         }
-        tell_room(&mut node, &mut devices, &waiting);
+        tell_room(&mut node, devices, &waiting);
         let is_late = || clock.now().since(began) > ITERATION_MAX;
         if let Some(stop) = take_output(&mut node, &mut waiting, &mut terminal, is_late, now) {
             terminal.finish();
             return stop;
         }
-        let sent = give_output(&node, &mut devices, &mut waiting);
+        let sent = give_output(&node, devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
         burst = if took > ITERATION_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_iteration((received + sent) as u64, took);
-        if now >= check_at || changes != interrupts::changes() || is_changed(&devices) {
+        if now >= check_at || changes != interrupts::changes() || is_changed(devices) {
             check_at = now + CHECK_EVERY;
             changes = interrupts::changes();
-            if let Some(stop) = check(&mut devices) {
+            if let Some(stop) = check(devices) {
                 return stop;
             }
+            let button = devices.buttons.poll();
+            if let Some(button) = button {
+                node.handle_button(
+                    if button == Button::Power { Stop::PowerOff } else { Stop::Restart },
+                    now,
+                );
+            }
             tell_of_machine(&mut node);
-            tell_of_nics(&mut node, &devices, now);
+            tell_of_nics(&mut node, devices, now);
             if turns > BUSY_ITERATIONS {
                 memory::flush_translations();
             }
             turns = 0;
+            if button.is_some() {
+                continue;
+            }
         }
         due = node.poll_deadline(now);
         if node.wants_slice() {
             // It is no part of the iteration, so a program can neither delay output nor shrink the burst.
             let elapsed = || clock.now().since(began + took);
-            node.run_slice(&elapsed, &|| has_input(&devices), took, due, now);
+            node.run_slice(&elapsed, &|| has_input(devices), took, due, now);
             node.handle_iteration(0, elapsed());
             continue;
         }
-        if took > ITERATION_MAX || has_console_work || has_input(&devices) {
+        if took > ITERATION_MAX || has_console_work || has_input(devices) {
             continue;
         }
         let console_at = terminal.poll_timeout(now);
         let next = Instant::earliest([due, console_at, Some(check_at + CHECK_SLACK)]);
         if next.is_some_and(|next| next > now) {
-            rest(&mut devices, &mut idle, next);
+            rest(devices, &mut idle, next);
         }
     }
 }

@@ -41,6 +41,25 @@ impl Node {
     pub(super) fn leave(&mut self, terminal: &Terminal, farewell: &str, stop: Stop, now: Instant) {
         self.console.close();
         self.print(terminal, farewell, 0);
+        // A response over HTTP needs a moment to leave.
+        self.begin_to_leave(
+            stop,
+            matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR),
+            now,
+        );
+    }
+
+    /// The hypervisor asks for a shutdown that ends with [`Stop::PowerOff`] or [`Stop::Restart`].
+    pub fn handle_button(&mut self, stop: Stop, now: Instant) {
+        self.note_time(now);
+        self.pending = super::Pending::Anything;
+        self.console.close();
+        let verb = if stop == Stop::Restart { "restarting" } else { "stopping" };
+        log::info!(logger: self.log.at(now), target: "node", "{verb} at the request of the hypervisor");
+        self.begin_to_leave(stop, None, now);
+    }
+
+    fn begin_to_leave(&mut self, stop: Stop, quiet_at: Option<Instant>, now: Instant) {
         if self.leaving.is_some() {
             return;
         }
@@ -51,8 +70,6 @@ impl Node {
             log::info!(logger: self.log.at(now), target: "node", "{text}");
         }
         let keeps_leading = successor.is_err() && self.leads();
-        // A response over HTTP needs a moment to leave.
-        let quiet_at = matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR);
         self.leaving = Some(Leaving { stop, until: now + LEAVE_WITHIN, keeps_leading, quiet_at });
         self.put_off_restart(now);
     }

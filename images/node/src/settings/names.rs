@@ -12,6 +12,13 @@ pub(super) fn is_known(key: &str) -> bool {
     lists(core::hint::black_box(LIST), key)
 }
 
+/// Whether a word of the command line is meant as a setting, perhaps with a typing error in `coterie`.
+pub(super) fn is_meant(word: &str) -> bool {
+    let word = word.trim_start_matches(['-', '"', '\'']).to_ascii_lowercase();
+    let prefix = word.split(['.', '=']).next().unwrap_or_default();
+    prefix.starts_with("coterie") || shell::distance(prefix, "coterie") <= 2
+}
+
 fn lists(list: &str, key: &str) -> bool {
     key.strip_prefix("coterie.").is_some_and(|name| names(list).any(|known| known == name))
 }

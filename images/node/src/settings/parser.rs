@@ -21,10 +21,6 @@ use crate::services::SERVICES;
 pub(super) const OUTSIDE_DEFAULT: Outside =
     Outside { address: [10, 0, 2, 15], prefix: 24, gateway: Some([10, 0, 2, 2]) };
 
-/// Keys of words that are no settings: Firecracker adds them, or its users do by habit.
-const MACHINE_KEYS: [&str; 8] =
-    ["virtio_mmio.device", "pci", "root", "ro", "rw", "console", "reboot", "panic"];
-
 /// The syntax of regions and zones.
 const NAME: &str = "a name of lower-case letters, digits and hyphens";
 const NODE: &str = "a node number from 1 to 254";
@@ -39,11 +35,8 @@ impl Settings {
     pub fn parse(command_line: &str) -> Result<Settings, SettingsError> {
         let (mut found, mut seen) = (Found::default(), Vec::new());
         let mut settings = Settings::defaults();
-        for word in command_line.split_ascii_whitespace() {
+        for word in command_line.split_ascii_whitespace().filter(|word| names::is_meant(word)) {
             let pair = word.split_once('=');
-            if MACHINE_KEYS.contains(&pair.map_or(word, |(key, _)| key)) {
-                continue;
-            }
             let Some((key, value)) = pair.filter(|(key, _)| names::is_known(key)) else {
                 return Err(SettingsError::Unknown(word.into()));
             };
@@ -74,6 +67,7 @@ impl Settings {
             path: None,
             ring_size: limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
+            outside_mtu: Settings::MTU_MAX,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
             admission_timeout: ADMISSION_TIMEOUT,
             holds_formats: false,

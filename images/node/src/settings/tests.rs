@@ -65,13 +65,23 @@ fn everything_that_a_node_can_be_told() {
 fn words_of_the_hypervisor_are_ignored() {
     let added = " console=ttyS0 reboot=k panic=1 pci=off root=/dev/vda rw virtio_mmio.device=4K@0xc0001000:5";
     assert_eq!(Settings::parse(&(GOOD.to_string() + added)), Settings::parse(GOOD));
-    assert_eq!(error_of(&(GOOD.to_string() + " rootless")), "unknown setting 'rootless'");
+    let added =
+        " BOOT_IMAGE=(hd0,gpt2)/coterie quiet ip=dhcp nomodule i8042.noaux clock=pit -- = é";
+    assert_eq!(Settings::parse(&(GOOD.to_string() + added)), Settings::parse(GOOD));
+}
+
+#[test]
+fn a_misspelt_setting_is_not_taken_for_a_word_of_the_hypervisor() {
+    for word in
+        ["coterie", "coterie_mtu=1400", "Coterie.mtu=1400", "cotrie.mtu=1400", "--coterie.mtu=1400"]
+    {
+        assert_eq!(error_of(&format!("{GOOD} {word}")), format!("unknown setting '{word}'"));
+    }
 }
 
 #[test]
 fn every_mistake_is_named() {
     assert_eq!(error_of(""), "setting 'coterie.id=…' is missing");
-    assert_eq!(error_of(&(GOOD.to_string() + " quiet")), "unknown setting 'quiet'");
     assert_eq!(error_of(&(GOOD.to_string() + " coterie.ids=3")), "unknown setting 'coterie.ids=3'");
     assert_eq!(
         error_of(&(GOOD.to_string() + " coterie.id=2")),

@@ -127,7 +127,7 @@ impl Pools {
             Offloads::new(offered, wanted, self.packets.clone(), large, is_large)
         });
         let device = FrameDevice::new(self.packets.clone(), nic.mtu().into(), offloads);
-        Tcp::new(nic.mac().0, device, entropy::random_u64(), now)
+        Tcp::new(nic.mac().0, device, random()[0], now)
     }
 }
 
@@ -158,9 +158,13 @@ fn start<T: Transport>(
     }
 }
 
+fn random() -> entropy::Seed {
+    entropy::gather(None).unwrap_or_else(|| refuse(&"the processor has neither RDSEED nor RDRAND"))
+}
+
 /// Random, so that it differs from that of an earlier worker with the same address.
 fn seed() -> Seed {
-    let [run, hash_key @ ..] = [(); 3].map(|()| entropy::random_u64());
+    let [_, run, hash_key @ ..] = random();
     Seed { run: run as u32, hash_key }
 }
 
@@ -181,8 +185,8 @@ fn receive<T: Transport>(
     }
 }
 
-/// A function of its own, so that its loop has all registers: QEMU translates each access to the stack into ten
-/// instructions.
+/// A function of its own, so that its loop has all registers: QEMU translates each access to the stack into
+/// ten instructions.
 #[inline(never)]
 fn forward<T: Transport>(nic: &mut VirtioNet<T>, worker: &mut Worker) -> usize {
     nic.receive_burst(BURST, |frame| worker.forward(frame))

@@ -16,7 +16,7 @@ use pktgen::{BURST, Worker};
 use platform::clock::Clock;
 use platform::idle::Idle;
 use platform::processors::{PROCESSORS_MAX, Processors};
-use platform::{devices, entropy, memory};
+use platform::{devices, memory};
 use pool::{PAGE_BYTES, Region};
 use virtio::net::{LinkState, MultiQueueConfig, MultiQueueNet, NetConfig, NicPair, Outgoing, Rss};
 use virtio::transport::{PciDevice, PciDoorbell};
@@ -100,7 +100,7 @@ fn start(
     let workers = members.zip(packets.into_iter().zip(templates)).map(|(member, pools)| {
         let (packets, templates) = pools;
         let device = FrameDevice::new(packets.clone(), mtu, None);
-        let tcp = Tcp::new(mac, device, entropy::random_u64(), Clock::new().now());
+        let tcp = Tcp::new(mac, device, crate::random()[0], Clock::new().now());
         Worker::of_group(mac, packets, templates, tcp, seed, member)
     });
     let recall = Recall::new(nic_pairs.len());

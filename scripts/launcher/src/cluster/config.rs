@@ -158,7 +158,7 @@ mod tests {
             ("nodes = 70000", 1, "expected u16"),
             ("nodes = 'four'", 1, "invalid type"),
             ("# disks\ndisk-size = 15", 2, "16 to 65536 MiB"),
-            ("memory = 31", 1, "32 to 4096 MiB"),
+            ("memory = 31", 1, "32 to 32768 MiB"),
             ("port-base = 80", 1, "1024 to 59999"),
             ("ring-size = 0", 1, "a power of two up to 1024"),
             ("ring-size = 1000", 1, "a power of two up to 1024"),

@@ -91,6 +91,7 @@ pub fn command(
         cluster_nic(description, node, tap),
         client_nic(description, node),
         drive(description, node),
+        entropy(description),
     ] {
         command.args(words);
     }
@@ -287,6 +288,11 @@ fn client_nic(description: &Description, node: u16) -> Vec<String> {
     let mut words = vec!["-netdev".into(), netdev];
     words.extend(nic(description, "clients", network::CLIENTS, node));
     words
+}
+
+/// Random numbers, for processors that have none.
+pub(super) fn entropy(description: &Description) -> Vec<String> {
+    device(description, "virtio-rng", "id=entropy", "").into()
 }
 
 pub(super) fn drive(description: &Description, node: u16) -> Vec<String> {

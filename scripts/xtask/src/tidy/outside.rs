@@ -16,7 +16,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("ed25519-dalek", "crypto native"),
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
-    ("heapless", "pool smoltcp-patched"),
+    ("heapless", "acpi pool smoltcp-patched"),
     ("libm", "wasm"),
     ("managed", "smoltcp-patched"),
     ("miniz_oxide", "net"),

@@ -1,5 +1,6 @@
 //! The targets, by the layer of what they run.
 
+mod acpi;
 mod admission;
 mod backup;
 mod bft;
@@ -80,6 +81,7 @@ pub(crate) const ALL: &[Target] = &[
         3_000,
         offload::run,
     ),
+    target("acpi", "tables of the firmware", 20_000, acpi::run),
     target("notice", "words of the switch: what is read is written back", 100_000, notice::run),
     // unikernel
     target(

@@ -43,8 +43,8 @@ pvh_start:
   mov edi, ebx                  # start info, kept for Rust's first argument
 
   # Identity-map the first 4 GiB, so that every 32-bit device register is reachable. One level-4 entry,
-  # four level-3 entries, 2048 pages of 2 MiB. Nothing behind the image can be executed. A fifth entry is for
-  # `boot_window`, which follows their tables.
+  # four level-3 entries, 2048 pages of 2 MiB. Nothing behind the image can be executed. The last level-3
+  # entry is for `boot_window`, which follows their tables.
   mov eax, offset boot_level3
   or eax, 3                     # present, writable
   mov [boot_level4], eax
@@ -55,8 +55,9 @@ pvh_start:
   mov [boot_level3 + ecx * 8], eax
   add eax, 4096
   inc ecx
-  cmp ecx, 5
+  cmp ecx, 4
   jne .Llevel3
+  mov [boot_level3 + 511 * 8], eax
   xor ecx, ecx
 .Llevel2:
   mov eax, ecx
@@ -134,6 +135,7 @@ boot_gdt_pointer:
 .section .bss
 .align 4096
 boot_level4: .skip 4096
+.global boot_level3
 boot_level3: .skip 4096
 boot_level2: .skip 16384
 .global boot_window

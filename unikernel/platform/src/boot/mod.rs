@@ -11,7 +11,7 @@ use core::num::NonZeroU64;
 use hermit_entry::boot_info::{
     BootInfo, DeviceTreeAddress, HardwareInfo, LoadInfo, PlatformInfo, RawBootInfo, SerialPortBase,
 };
-use spin::Mutex;
+use spin::{Mutex, Once};
 
 use self::device_tree::DeviceTree;
 use self::protocols::Description;
@@ -75,7 +75,14 @@ pub fn take_initrd(room: &mut [u8]) -> Result<Option<usize>, TooLong> {
     Ok((length > 0).then_some(length))
 }
 
-/// Size of the RAM at addresses above 4 GiB, which is not used: the heap cannot address it.
+static TABLES: Once<acpi::Tables> = Once::new();
+
+/// What the firmware's ACPI tables say.
+pub(crate) fn tables() -> &'static acpi::Tables {
+    TABLES.get().expect("`pvh_main` has read them")
+}
+
+/// Size of the RAM beyond the most that a node uses.
 pub fn unused_memory_bytes() -> u64 {
     // SAFETY: nothing writes the hand-over after `pvh_main`, which ran before anything else.
     unsafe { HANDOVER.unused_memory_bytes }
@@ -113,6 +120,7 @@ unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
     // SAFETY: as the caller says; the heap gets no memory with the hypervisor's data while that is read.
     let mut description = unsafe { Description::at(hypervisors) };
     take_command_line(handover, &description);
+    TABLES.call_once(|| description.tables());
     keep_initrd(description.initrd());
     handover.unused_memory_bytes = description.unusable_bytes();
     let image = (&raw const image_start).expose_provenance() as u64
@@ -120,22 +128,22 @@ unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
 
     let mut tree = DeviceTree::new(&mut handover.device_tree);
     tree.tsc_frequency(clock::calibrate());
-    for range in description.usable_memory().filter(|range| range.end() > image.end) {
-        if range.contains(image.end) {
-            // SAFETY: the memory behind the image is nobody's yet, and one range only has the image's end.
-            let kernel_end = unsafe { memory::divide(image.end, range.end()) };
-            tree.memory(range.until(kernel_end));
-            let used_end = (&raw const image_used_end).expose_provenance() as u64;
-            for free in [range.start..image.start, used_end..image.end] {
-                if !free.is_empty() && !free.contains(&hypervisors) {
-                    // SAFETY: nobody uses it, and the kernel takes nothing before the end of the image.
-                    unsafe { memory::give_to_heap(free.start, free.end) };
-                }
+    if let Some(range) = description.usable_memory().find(|range| range.contains(image.end)) {
+        // SAFETY: the memory behind the image is nobody's yet, and the heap has none.
+        let kernel_end =
+            unsafe { memory::divide(image.end, range.end(), description.high_memory()) };
+        tree.memory(range.until(kernel_end));
+        let used_end = (&raw const image_used_end).expose_provenance() as u64;
+        for free in [range.start..image.start, used_end..image.end] {
+            if !free.is_empty() && !free.contains(&hypervisors) {
+                // SAFETY: nobody uses it, and the kernel takes nothing before the end of the image.
+                unsafe { memory::give_to_heap(free.start, free.end) };
             }
-        } else {
-            // SAFETY: it is nobody's, and the kernel does not hear of it.
-            unsafe { memory::give_to_heap(range.start, range.end()) };
         }
+    }
+    for range in description.usable_memory().filter(|range| range.start > image.end) {
+        // SAFETY: it is nobody's, and the kernel does not hear of it.
+        unsafe { memory::give_to_heap(range.start, range.end()) };
     }
     tree.finish();
     if let Some(low) = description.usable_memory().find(|range| range.contains(LOW_MEMORY.start))

@@ -1,9 +1,10 @@
 //! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI ("PVH"), or
 //! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst).
 
+use core::ops::Range;
 use core::ptr::{with_exposed_provenance, with_exposed_provenance_mut};
 
-use crate::paging::MAPPED_BYTES;
+use crate::paging::{MAPPED_BYTES, MEMORY_END_MAX, PAGE_BYTES};
 
 /// Offsets in `hvm_start_info`, version 1.
 mod pvh {
@@ -12,6 +13,7 @@ mod pvh {
     pub const MODULE_COUNT: u64 = 12;
     pub const MODULES: u64 = 16;
     pub const COMMAND_LINE: u64 = 24;
+    pub const ACPI_ROOT: u64 = 32;
     pub const MEMORY_MAP: u64 = 40;
     pub const MEMORY_MAP_ENTRIES: u64 = 48;
     pub const ENTRY_BYTES: u64 = 24;
@@ -19,6 +21,7 @@ mod pvh {
 
 /// Offsets in `boot_params`.
 mod linux {
+    pub const ACPI_ROOT: u64 = 0x70;
     pub const MEMORY_MAP_ENTRIES: u64 = 0x1e8;
     pub const HEADER: u64 = 0x202;
     pub const INITRD: u64 = 0x218;
@@ -27,6 +30,9 @@ mod linux {
     pub const MEMORY_MAP: u64 = 0x2d0;
     pub const ENTRY_BYTES: u64 = 20;
 }
+
+/// No table lies below this address, where a page is not mapped.
+const TABLES_FIRST: u64 = 0x1_0000;
 
 /// In both protocols an entry of the memory map starts with address, size and kind.
 const KIND_RAM: u32 = 1;
@@ -60,6 +66,7 @@ impl MemoryRange {
 /// What the hypervisor says about the machine.
 pub struct Description {
     command_line: u64,
+    acpi_root: u64,
     initrd: MemoryRange,
     memory_map: u64,
     entries: u64,
@@ -92,6 +99,7 @@ impl Description {
             let (start, size) = module.map_or((0, 0), |module| (long(module), long(module + 8)));
             return Description {
                 command_line: long(address + pvh::COMMAND_LINE),
+                acpi_root: long(address + pvh::ACPI_ROOT),
                 initrd: MemoryRange { start, size },
                 memory_map: long(address + pvh::MEMORY_MAP),
                 entries: word(pvh::MEMORY_MAP_ENTRIES).into(),
@@ -102,6 +110,7 @@ impl Description {
         let [start, size] = [linux::INITRD, linux::INITRD_BYTES].map(|at| word(at).into());
         Description {
             command_line: word(linux::COMMAND_LINE).into(),
+            acpi_root: long(address + linux::ACPI_ROOT),
             initrd: MemoryRange { start, size },
             memory_map: address + linux::MEMORY_MAP,
             entries: (word(linux::MEMORY_MAP_ENTRIES) & 0xff).into(),
@@ -130,8 +139,19 @@ impl Description {
         unsafe { core::slice::from_raw_parts_mut(first, size as usize) }
     }
 
+    /// What the firmware's tables say.
+    pub fn tables(&self) -> acpi::Tables {
+        acpi::Tables::read(Some(self.acpi_root), |address, bytes| {
+            let is_mapped = (TABLES_FIRST..=MAPPED_BYTES - bytes as u64).contains(&address);
+            // SAFETY: it is mapped, and nobody writes to memory while this function runs.
+            is_mapped.then(|| unsafe {
+                core::slice::from_raw_parts(with_exposed_provenance(address as usize), bytes)
+            })
+        })
+    }
+
     /// All ranges of RAM, in the hypervisor's order.
-    fn memory(&self) -> impl Iterator<Item = MemoryRange> {
+    fn memory(&self) -> impl Iterator<Item = MemoryRange> + Clone {
         (0..self.entries).filter_map(|number| {
             let entry = self.memory_map + number * self.entry_bytes;
             // SAFETY: both protocols promise that many entries at that address, in mapped memory.
@@ -147,8 +167,17 @@ impl Description {
         low.map(|range| range.until(range.end().min(MAPPED_BYTES)))
     }
 
-    /// Size of the rest.
+    /// The whole pages of RAM above those, up to the limit.
+    pub fn high_memory(&self) -> impl Iterator<Item = Range<u64>> + Clone {
+        let pages = |range: MemoryRange| {
+            range.start.clamp(MAPPED_BYTES, MEMORY_END_MAX).next_multiple_of(PAGE_BYTES)
+                ..range.end().min(MEMORY_END_MAX) / PAGE_BYTES * PAGE_BYTES
+        };
+        self.memory().map(pages).filter(|range| !range.is_empty())
+    }
+
+    /// Size of the RAM above the limit.
     pub fn unusable_bytes(&self) -> u64 {
-        self.memory().map(|range| range.end().saturating_sub(range.start.max(MAPPED_BYTES))).sum()
+        self.memory().map(|range| range.end().saturating_sub(range.start.max(MEMORY_END_MAX))).sum()
     }
 }

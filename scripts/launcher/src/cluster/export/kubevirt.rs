@@ -156,6 +156,7 @@ fn domain(plan: &Plan, node: &Node) -> anyhow::Result<Value> {
             "autoattachGraphicsDevice": false,
             "autoattachMemBalloon": false,
             "autoattachPodInterface": false,
+            "rng": {},
             "disks": [
                 { "name": "disk", "disk": { "bus": "virtio" } },
                 { "name": SECRETS.0, "cdrom": { "bus": "sata" } },

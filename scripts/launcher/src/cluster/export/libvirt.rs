@@ -39,6 +39,7 @@ fn domain(plan: &Plan, node: &Node) -> String {
   <devices>
 {devices}    <serial type='pty'><log file='/var/log/libvirt/qemu/{name}-serial.log' append='on'/></serial>
     <controller type='usb' model='none'/>
+    <rng model='virtio-non-transitional'><backend model='random'>/dev/urandom</backend></rng>
     <memballoon model='none'/>
   </devices>
   <!-- Without this device, the domain of a node that has stopped would seem to run. -->

@@ -191,6 +191,7 @@ impl Plan {
             words.extend([option, format!("{device},rx_queue_size={}", self.ring_size())]);
         }
         words.extend(machine::drive(cluster, id));
+        words.extend(machine::entropy(cluster));
         words
     }
 

@@ -165,7 +165,7 @@ pub(in crate::cluster) fn check_nodes(nodes: u16) -> Result<u16, String> {
 
 /// Checks the memory size.
 pub(in crate::cluster) fn check_memory(mib: u32) -> Result<u32, String> {
-    within(mib, 32..=4_096, || "the memory of a node must be 32 to 4096 MiB".into())
+    within(mib, 32..=32_768, || "the memory of a node must be 32 to 32768 MiB".into())
 }
 
 /// Checks the disk size.

@@ -27,6 +27,8 @@ pub struct Model<'a> {
     /// More properties of all virtio devices, and of the disk; each after a comma.
     pub devices: &'a str,
     pub disk: &'a str,
+    /// The `-netdev` of the clients' NIC. If it is empty, the ports of node 1 lead there.
+    pub clients: &'a str,
 }
 
 /// A running machine, which is killed on drop.
@@ -47,11 +49,13 @@ impl<'a> Lone<'a> {
 
     /// Starts a machine with that disk, on the ports of the cluster's node 1.
     pub fn start(cluster: &'a Cluster, model: Model<'_>) -> Result<Lone<'a>> {
-        let Model { board, options, words, devices, disk } = model;
+        let Model { board, options, words, devices, disk, clients } = model;
         let bus = if board.starts_with("microvm") { "device" } else { "pci,disable-legacy=on" };
         let (resp, http) = (cluster.resp_port(1), cluster.http_port(1));
         let forwards =
             format!("hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80");
+        let user = format!("user,restrict=on,{forwards}");
+        let clients = if clients.is_empty() { &user } else { clients };
         // Of options that are given twice, QEMU takes the last.
         let line = format!(
             "-M {board} -accel tcg,tb-size=32 -cpu max -m 64 -kernel image -nodefaults -no-user-config \
@@ -61,7 +65,7 @@ impl<'a> Lone<'a> {
              -device virtio-blk-{bus},drive=disk{devices}{disk} \
              -netdev user,id=cluster,restrict=on \
              -device virtio-net-{bus},netdev=cluster,mac=02:77:00:00:00:01{devices} \
-             -netdev user,id=clients,restrict=on,{forwards} \
+             -netdev {clients},id=clients \
              -device virtio-net-{bus},netdev=clients,mac=02:77:01:00:00:01{devices} {options}"
         );
         let settings = format!(

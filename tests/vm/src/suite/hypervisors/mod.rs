@@ -1,6 +1,9 @@
 //! What other hypervisors do differently, as far as QEMU can imitate it: see docs/hypervisors.md.
 
+pub mod buttons;
 mod lone;
+pub mod machines;
+pub mod paths;
 mod saved;
 
 use std::fs::{self, File};
@@ -14,14 +17,16 @@ use linux_loader::loader::{KernelLoader, KernelLoaderResult};
 use serde_json::json;
 use vm_memory::{GuestAddress, GuestMemoryMmap};
 
-use super::{World, sizes};
+use super::World;
 use lone::{IMAGE, Lone, Model};
 
 pub use saved::leader_saved;
 
-const Q35: Model<'_> = Model { board: "q35", options: "", words: "", devices: "", disk: "" };
+const Q35: Model<'_> =
+    Model { board: "q35", options: "", words: "", devices: "", disk: "", clients: "" };
 /// Neither ACPI nor a real-time clock.
 const BARE: Model<'_> = Model { board: "microvm,acpi=off,rtc=off", ..Q35 };
+const EXIT_DEVICE: &str = "-device isa-debug-exit,iobase=0xf4,iosize=0x04";
 const LARGE_SECTORS: &str = ",logical_block_size=4096,physical_block_size=4096";
 /// The first key pair of RFC 8032, section 7.1.
 const SECRET_KEY: &str = "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60";
@@ -132,16 +137,4 @@ fn virtio_bars_above_4_gib(machine: &Lone<'_>) -> Result<usize> {
     let virtio = devices.iter().filter(|device| device["id"]["vendor"] == 0x1af4);
     let bars = virtio.filter_map(|device| device["regions"].as_array()).flatten();
     Ok(bars.filter(|bar| bar["address"].as_u64() >= Some(1 << 32)).count())
-}
-
-/// The largest machine of `scripts/cluster` has memory on both sides of the hole for devices.
-pub fn much_memory(world: &mut World) -> Result<()> {
-    let cluster = world.boot(&["--nodes", "1", "--memory", "4096", "--disk-size", "8192"])?;
-    cluster.write(1, "x", "large")?;
-    cluster.expect(&[1], "x", "large")?;
-    let capacity = sizes::capacity(&cluster)?;
-    ensure!(capacity > 1 << 30, "it stores only {capacity} bytes");
-    let printed = cluster.serial_log(1)?;
-    ensure!(printed.contains("2048 MiB of memory lie above 4 GiB"), "it says: {printed}");
-    Ok(())
 }

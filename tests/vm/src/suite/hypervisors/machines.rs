@@ -1,0 +1,106 @@
+//! Machines as hypervisors and providers make them: other processors, more disks, more memory.
+
+use std::fs::{self, File};
+
+use anyhow::{Result, ensure};
+use harness::resp;
+
+use super::lone::{Lone, Model};
+use super::{EXIT_DEVICE, Q35, World, status_after};
+use crate::qmp;
+use crate::suite::sizes;
+
+/// The portable types of Proxmox VE: `kvm64`, `x86-64-v2-AES` and `x86-64-v3`. None has RDRAND or FSGSBASE.
+const PORTABLE: [&str; 3] = [
+    "kvm64",
+    "qemu64,+aes,+popcnt,+pni,+sse4.1,+sse4.2,+ssse3",
+    "qemu64,+aes,+popcnt,+pni,+sse4.1,+sse4.2,+ssse3,+avx,+avx2,+bmi1,+bmi2,+f16c,+fma,+abm,+movbe,+xsave",
+];
+
+/// Checks that the node stops for lack of a device, and says why.
+fn expect_refusal(cluster: &harness::Cluster, model: Model<'_>, reason: &str) -> Result<()> {
+    let options = &format!("{} {EXIT_DEVICE}", model.options);
+    let mut machine = Lone::start(cluster, Model { options, ..model })?;
+    machine.expect_end(status_after(17))?;
+    ensure!(machine.printed().contains(reason), "not '{reason}': {}", machine.printed());
+    Ok(())
+}
+
+/// Every processor works if there is a source of random numbers, and none does without.
+pub fn processors(world: &mut World) -> Result<()> {
+    let cluster = world.cluster()?;
+    let folder = Lone::prepare(&cluster)?;
+    nix::unistd::mkfifo(&folder.join("silent"), nix::sys::stat::Mode::S_IRWXU)?;
+    let _writer = File::options().read(true).write(true).open(folder.join("silent"))?;
+    let from = |file| {
+        format!("-object rng-random,id=source,filename={file} -device virtio-rng-pci,rng=source")
+    };
+    for source in [String::new(), from("/dev/zero"), from("silent")] {
+        let options = &format!("-cpu max,-rdseed,-rdrand {source}");
+        expect_refusal(&cluster, Model { options, ..Q35 }, "add a virtio-rng device")?;
+    }
+    let portable = PORTABLE.map(|model| format!("-cpu {model} -device virtio-rng-pci"));
+    let others = [
+        "-cpu kvm64 -device virtio-rng-pci,max-bytes=5,period=20",
+        "-cpu max,-rdseed",
+        &from("/dev/zero"),
+        "-smp 24,sockets=24",
+        "-smp 2,sockets=32,cores=1,maxcpus=32",
+    ];
+    for (count, options) in (1..).zip(portable.iter().map(String::as_str).chain(others)) {
+        Lone::start(&cluster, Model { options, ..Q35 })?.expect_start(count)?;
+    }
+    Ok(())
+}
+
+/// The node finds its disk among others wherever it is, writes to no other, and ignores words for Linux.
+pub fn disks(world: &mut World) -> Result<()> {
+    let cluster = world.cluster()?;
+    let folder = Lone::prepare(&cluster)?;
+    let others = [("seed", vec![0; 1 << 20]), ("tiny", vec![0; 512]), ("used", vec![7; 32 << 20])];
+    let others = [&others[..], &[("empty", vec![0; 64 << 20])]].concat();
+    others.iter().try_for_each(|(name, bytes)| fs::write(folder.join(name), bytes))?;
+    let disk = |name: &str, slot: u8, more: &str| {
+        format!(
+            "-drive file={name},format=raw,if=none,id={name}{more} \
+             -device virtio-blk-pci,drive={name},addr={slot} "
+        )
+    };
+    let before = disk("seed", 5, ",readonly=on") + &disk("tiny", 6, "") + &disk("used", 7, "");
+    let words = "BOOT_IMAGE=/boot/coterie quiet ip=dhcp nomodule";
+    // At first the node's disk is the first empty one.
+    for (count, slot) in [(1, 12), (2, 8)] {
+        let options = &(before.clone() + &disk("empty", slot, ""));
+        Lone::start(&cluster, Model { options, words, disk: ",addr=10", ..Q35 })?
+            .expect_start(count)?;
+    }
+    for (name, bytes) in others {
+        ensure!(fs::read(folder.join(name))? == bytes, "the disk '{name}' was changed");
+    }
+    fs::copy(folder.join("disk.img"), folder.join("copy"))?;
+    expect_refusal(&cluster, Model { options: &disk("copy", 8, ""), ..Q35 }, "two disks have data")
+}
+
+/// A node uses the memory on both sides of the hole for devices.
+pub fn much_memory(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "1", "--memory", "6144", "--disk-size", "32768"])?;
+    let mut connection = cluster.redis(1)?;
+    let values =
+        || (0..100).map(|number| (number.to_string(), format!("{number} ").repeat(50_000)));
+    values().try_for_each(|(key, value)| resp::set(&mut connection, &key, &value))?;
+    cluster.control("kill", 1)?;
+    cluster.control("start", 1)?;
+    values().try_for_each(|(key, value)| cluster.expect(&[1], &key, &value))?;
+    let capacity = sizes::capacity(&cluster)?;
+    ensure!(capacity > 4 << 30, "it stores only {capacity} bytes");
+    Ok(())
+}
+
+/// A node is elected although each write of its disk takes longer than an election timeout.
+pub fn slow_disk(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    let leader = cluster.leader(None)?;
+    (1..=3).try_for_each(|node| qmp::limit_disk(&cluster, node, 2))?;
+    cluster.control("kill", leader)?;
+    cluster.write(cluster.leader(Some(leader))?, "x", "slowly")
+}
