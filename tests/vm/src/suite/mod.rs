@@ -158,6 +158,8 @@ pub const ALL: &[Test] = &[
     default("power-button", 60, hypervisors::buttons::of_leader),
     full("narrow-path", 90, hypervisors::paths::between_nodes),
     full("routed-clients", 120, hypervisors::paths::to_clients),
+    full("kvm-q35", 600, hypervisors::kvm::q35),
+    full("kvm-microvm", 600, hypervisors::kvm::microvm),
     full("lease-saved", 120, hypervisors::leader_saved),
     full("packets", 150, packets::arrive),
     full("tcp-loss", 180, packets::losses),

@@ -1,6 +1,7 @@
 //! What other hypervisors do differently, as far as QEMU can imitate it: see docs/hypervisors.md.
 
 pub mod buttons;
+pub mod kvm;
 mod lone;
 pub mod machines;
 pub mod paths;
