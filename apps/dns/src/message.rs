@@ -3,6 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+pub use base::host::is_host_name;
+use base::host::{NAME_MAX_BYTES, is_plain};
+
 // Types of records and questions.
 pub(crate) const A: u16 = 1;
 pub(crate) const CNAME: u16 = 5;
@@ -40,27 +43,8 @@ pub(crate) const EDNS_BYTES: u16 = 1_232;
 pub(crate) const OPT_BYTES: usize = 11;
 /// Marks the rest of a name as the offset of an earlier one.
 pub(crate) const POINTER: u16 = 0xc000;
-const NAME_MAX_BYTES: usize = 253;
 /// A name has no more labels and pointers than this, unless they form a loop.
 const PARTS_MAX: usize = 144;
-
-/// Whether this is the name of a host, with or without a final dot. A mistyped IP address is not.
-pub fn is_host_name(name: &str) -> bool {
-    let name = name.strip_suffix('.').unwrap_or(name).as_bytes();
-    let is_label = |label: &[u8]| {
-        (1..=63).contains(&label.len())
-            && label.iter().all(is_plain)
-            && !matches!(label, [b'-', ..] | [.., b'-'])
-    };
-    let mut labels = name.split(|byte| *byte == b'.');
-    name.len() <= NAME_MAX_BYTES
-        && labels.clone().all(is_label)
-        && labels.next_back().is_some_and(|last| !last.iter().all(u8::is_ascii_digit))
-}
-
-fn is_plain(byte: &u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
-}
 
 /// A position in a message.
 #[derive(Clone, Copy)]

@@ -221,6 +221,18 @@ impl Resolver {
         self.schedule();
     }
 
+    /// Asks these servers from now on, and for all names at once.
+    pub fn set_servers(&mut self, servers: &[SocketAddrV4], now: Instant) {
+        self.servers = servers.to_vec();
+        for entry in &mut self.entries {
+            (entry.asked, entry.server, entry.failures, entry.due) = (None, 0, 0, now);
+            if entry.problem == Some(Problem::NoServer) && !servers.is_empty() {
+                entry.problem = Some(Problem::Pending);
+            }
+        }
+        self.schedule();
+    }
+
     /// An address of this name seems out of date: asks again now, but at most once a second.
     pub fn hurry(&mut self, name: &str, now: Instant) {
         if let Ok(index) = self.find(name)

@@ -50,6 +50,10 @@ pub struct Receipt<T> {
     pub head: Digest,
 }
 
+/// The serial of a request whose first entry names the end of an earlier ledger. All others begin at 2³² + 1,
+/// so no client can make a node sign one.
+pub const LINK_SERIAL: u64 = 1;
+
 /// The pending entries of a node's clients; `T` identifies a client.
 ///
 /// All queued entries are combined into one request with a single signature. While one is in flight,
@@ -58,6 +62,8 @@ pub struct Receipt<T> {
 pub struct Gateway<T> {
     id: NodeId,
     next_serial: u64,
+    /// Whether the next request has [`LINK_SERIAL`].
+    is_link_next: bool,
     waiting: VecDeque<(T, Bytes)>,
     /// Each request with its clients, by serial.
     in_flight: LiteMap<u64, (Vec<T>, Bytes)>,
@@ -71,7 +77,14 @@ impl<T> Gateway<T> {
     pub fn new(id: NodeId, epoch: u64) -> Gateway<T> {
         let next_serial = (epoch << 32) + 1;
         let (waiting, in_flight) = (VecDeque::new(), LiteMap::new());
-        Gateway { id, next_serial, waiting, in_flight, clients: Clients::new() }
+        Gateway {
+            id,
+            next_serial,
+            is_link_next: false,
+            waiting,
+            in_flight,
+            clients: Clients::new(),
+        }
     }
 
     /// Queues an entry that its client has signed.
@@ -102,6 +115,15 @@ impl<T> Gateway<T> {
         Ok(())
     }
 
+    /// Queues the entry that names the end of an earlier ledger. Returns false if others came first.
+    pub fn append_link(&mut self, client: T, entry: Bytes) -> bool {
+        let is_queued = self.waiting.is_empty()
+            && self.in_flight.is_empty()
+            && self.append(client, entry).is_ok();
+        self.is_link_next |= is_queued;
+        is_queued
+    }
+
     /// The next request to propose, if any entries are queued and not too many requests are in flight.
     pub fn poll_request(&mut self, key: &SigningKey, keyring: &Keyring) -> Option<Bytes> {
         if let Some(request) = self.clients.poll() {
@@ -125,7 +147,8 @@ impl<T> Gateway<T> {
         if entries.is_empty() {
             return None;
         }
-        let serial = self.next_serial;
+        let serial =
+            if core::mem::take(&mut self.is_link_next) { LINK_SERIAL } else { self.next_serial };
         self.next_serial += 1;
         let request =
             Request { author: Author::Gateway(self.id), serial, entries }.seal(key, keyring);

@@ -45,7 +45,7 @@ pub use clients::SignedEntry;
 pub use decision::{Decision, DecisionError};
 pub use endorsement::{Endorsement, Subject, quorums};
 pub use exchange::Exchange;
-pub use gateway::{AppendError, Gateway, Receipt};
+pub use gateway::{AppendError, Gateway, LINK_SERIAL, Receipt};
 pub use machine::{Executed, Ledger, Unfit, chain};
 pub use request::{Author, Request};
 pub use serials::Stale;

@@ -10,8 +10,9 @@
 //! members return. So callers hold a [`RollCall`] first.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, NodeId, Term, limits};
+use base::{Host, Instant, LogIndex, NodeId, Term, limits};
 
 use crate::configuration::{Change, Configuration};
 use crate::errors::ChangeError;
@@ -19,6 +20,7 @@ use crate::message::{Message, Payload};
 use crate::node::{RaftNode, Role};
 use crate::output::{Event, Output, StepDown};
 use crate::progress::{Progress, ProgressState};
+use crate::replication::Leadership;
 
 /// A heartbeat round that shows which members are reachable. Earlier contact proves nothing: they may have
 /// failed a moment ago.
@@ -68,8 +70,22 @@ impl RaftNode {
         Ok(self.append_configuration(next))
     }
 
-    /// The configuration after these changes, if this member may make them now.
-    fn changed(&self, changes: &[Change]) -> Result<Configuration, ChangeError> {
+    /// Replaces the [hosts](Configuration::hosts) of the members. No quorum changes, so no roll call is needed.
+    ///
+    /// # Errors
+    /// If that is not possible now, changes nothing, or the list is invalid.
+    pub fn set_hosts(&mut self, hosts: Vec<(NodeId, Host)>) -> Result<LogIndex, ChangeError> {
+        self.ready_for_change()?;
+        let next = Configuration { hosts, ..self.membership.current().clone() };
+        match next.is_valid() {
+            true if next == *self.membership.current() => Err(ChangeError::Nothing),
+            true => Ok(self.append_configuration(next)),
+            false => Err(ChangeError::TooMany),
+        }
+    }
+
+    /// The state of this leader, if it may change the configuration now.
+    fn ready_for_change(&self) -> Result<&Leadership, ChangeError> {
         let Role::Leader(leadership) = &self.role else {
             return Err(ChangeError::NotLeader { leader: self.leader() });
         };
@@ -82,6 +98,12 @@ impl RaftNode {
         if !self.may_change(leadership.first_own) {
             return Err(ChangeError::InProgress);
         }
+        Ok(leadership)
+    }
+
+    /// The configuration after these changes, if this member may make them now.
+    fn changed(&self, changes: &[Change]) -> Result<Configuration, ChangeError> {
+        let leadership = self.ready_for_change()?;
         let next = self.membership.current().changed(changes)?;
         for change in changes {
             if let Change::Promote(id) = change

@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Format, List, Writer, record};
-use base::{NodeId, limits};
+use base::{Host, NodeId, limits};
 
 use crate::errors::ChangeError;
 use crate::quorum::Quorum;
@@ -26,6 +26,9 @@ pub struct Configuration {
     pub learners_next: Vec<NodeId>,
     /// Removed members, whose IDs are never used again.
     pub retired: Vec<NodeId>,
+    /// Where members are, on a routed network. Consensus only keeps this, so that a node finds the others
+    /// before anything is committed.
+    pub hosts: Vec<(NodeId, Host)>,
 }
 
 /// A single membership change.
@@ -151,7 +154,10 @@ impl Configuration {
         // A node that is still among the previous voters cannot be a learner yet.
         let (later, now): (Vec<NodeId>, Vec<NodeId>) =
             learners.into_iter().partition(|id| is_joint && before.contains(id));
+        let mut hosts = self.hosts.clone();
+        hosts.retain(|(id, _)| !retired.contains(id));
         Configuration {
+            hosts,
             voters: voters.into_iter().collect(),
             voters_outgoing: if is_joint { self.voters.clone() } else { Vec::new() },
             learners: now,
@@ -170,6 +176,7 @@ impl Configuration {
             learners: learners.into_iter().collect(),
             learners_next: Vec::new(),
             retired: self.retired.clone(),
+            hosts: self.hosts.clone(),
         }
     }
 
@@ -177,6 +184,8 @@ impl Configuration {
     pub fn is_valid(&self) -> bool {
         let ascends = |list: &&Vec<NodeId>| list.is_sorted_by(|a, b| a < b);
         self.lists().iter().all(ascends)
+            && self.hosts.is_sorted_by(|a, b| a.0 < b.0)
+            && Configuration::hosts_length(&self.hosts) <= limits::CONFIGURATION_HOSTS_MAX_BYTES
             && !self.voters.is_empty()
             && self.members().count() <= limits::CLUSTER_NODES_MAX
             && !self.learners.iter().any(|id| self.is_voter(*id))
@@ -185,7 +194,7 @@ impl Configuration {
             && !self.retired.iter().any(|id| self.left().contains(*id))
     }
 
-    /// Encodes the configuration: each list with its length in front.
+    /// Encodes the configuration: each list of nodes with its length in front, and then the hosts.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         Lists.write(&mut Writer::new(bytes), self);
     }
@@ -201,7 +210,13 @@ impl Configuration {
 
     /// Encoded size of the configuration.
     pub(crate) fn encoded_length(&self) -> usize {
-        self.lists().iter().map(|list| 2 * (1 + list.len())).sum()
+        let lists: usize = self.lists().iter().map(|list| 2 * (1 + list.len())).sum();
+        lists + Configuration::hosts_length(&self.hosts)
+    }
+
+    /// Encoded size of these hosts.
+    pub fn hosts_length(hosts: &[(NodeId, Host)]) -> usize {
+        hosts.iter().map(|(_, host)| 2 + host.encoded_length()).sum()
     }
 
     /// All lists, in the order in which they are encoded.
@@ -218,6 +233,7 @@ record!(Configuration as Lists {
     learners as MEMBERS,
     learners_next as MEMBERS,
     retired as List::U16(limits::NODE_ID_MAX.into()),
+    hosts as List::Rest(limits::CLUSTER_NODES_MAX),
 });
 
 #[cfg(test)]

@@ -44,6 +44,18 @@ pub enum Operation {
     Flush,
 }
 
+impl Operation {
+    /// The same operation so many sectors further on. Numbers wrap around, so that the user of a partition can
+    /// be given sectors that lie before it.
+    #[must_use]
+    pub fn shifted(mut self, by: u64) -> Operation {
+        if let Operation::Read { sector, .. } | Operation::Write { sector, .. } = &mut self {
+            *sector = sector.wrapping_add(by);
+        }
+        self
+    }
+}
+
 /// A disk request. The buffer is returned with the completion.
 #[derive(Debug)]
 pub struct BlockRequest {

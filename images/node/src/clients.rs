@@ -11,15 +11,17 @@ mod streams;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::net::Ipv4Addr;
 
 use base::{Instant, NodeId};
 use kv::service::ClientId;
 use kv::{Connection, KvService};
-use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, outside_mac};
+use net::addresses::{Attachment, CLUSTER_PREFIX, cluster_ip, cluster_mac, outside_mac};
 use net::host::{self, ConnectionId, HostStack};
-use pool::{Frame, Pool};
+use pool::Frame;
 use service::{Definition, LocalStreams, Nic, StreamNews, Ticket};
 
+use crate::hardware::Hardware;
 use crate::memory::{ConnectionBudget, MemoryPlan};
 use crate::services::SERVICES;
 use crate::settings::{HTTP_PORT, Outside, RESP_PORT, Settings};
@@ -34,6 +36,8 @@ use pages::Pages;
 pub(crate) struct Clients {
     /// The network stack of each NIC.
     stacks: Vec<(Nic, HostStack)>,
+    /// Whether there is only one, on a routed network.
+    is_routed: bool,
     /// The ports of services.
     listeners: Vec<(u16, &'static Definition)>,
     connections: BTreeMap<ConnectionKey, Client>,
@@ -76,35 +80,52 @@ impl Clients {
     /// Creates listening network stacks on the node's NICs.
     pub(crate) fn new(
         settings: &Settings,
-        packets: &Pool,
+        hardware: &Hardware,
         memory: &MemoryPlan,
         seed: u64,
         now: Instant,
     ) -> Clients {
         let mut stacks = Vec::new();
         let ports = || Vec::from([RESP_PORT, HTTP_PORT]);
-        let cluster = host::Config {
-            mac: cluster_mac(settings.id),
-            address: cluster_ip(settings.id),
-            prefix: CLUSTER_PREFIX,
-            gateway: None,
-            ports: ports(),
-            mtu: settings.mtu.into(),
+        let stack = |mac, Attachment { address, prefix, gateway }, mtu: u16, seed| {
+            let config =
+                host::Config { mac, address, prefix, gateway, ports: ports(), mtu: mtu.into() };
+            HostStack::new(config, hardware.packets.clone(), seed, now)
         };
-        stacks.push((Nic::Cluster, HostStack::new(cluster, packets.clone(), seed, now)));
+        let cluster = match &settings.network {
+            Some(network) => {
+                let nowhere =
+                    Attachment { address: Ipv4Addr::UNSPECIFIED, prefix: 32, gateway: None };
+                let mac = net::addresses::Mac::from_bytes(&hardware.mac);
+                let mut stack =
+                    stack(mac, network.attachment.unwrap_or(nowhere), settings.mtu, seed);
+                match network.attachment {
+                    Some(_) => stack.set_neighbours(core::iter::empty()),
+                    None => stack.start_dhcp(&network.host_name(settings.id)),
+                }
+                stack
+            }
+            None => {
+                let own = Attachment {
+                    address: cluster_ip(settings.id),
+                    prefix: CLUSTER_PREFIX,
+                    gateway: None,
+                };
+                stack(cluster_mac(settings.id), own, settings.mtu, seed)
+            }
+        };
+        stacks.push((Nic::Cluster, cluster));
         if let Some(Outside { address, prefix, gateway }) = settings.outside {
-            let outside = host::Config {
-                mac: outside_mac(settings.id),
-                address: address.into(),
-                prefix,
-                gateway: gateway.map(Into::into),
-                ports: ports(),
-                mtu: settings.outside_mtu.into(),
-            };
-            stacks.push((Nic::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
+            let own =
+                Attachment { address: address.into(), prefix, gateway: gateway.map(Into::into) };
+            stacks.push((
+                Nic::Outside,
+                stack(outside_mac(settings.id), own, hardware.outside_mtu, !seed),
+            ));
         }
         let mut clients = Clients {
             stacks,
+            is_routed: settings.network.is_some(),
             listeners: Vec::new(),
             connections: BTreeMap::new(),
             outgoing: 0,
@@ -126,6 +147,10 @@ impl Clients {
     /// The rules of access for HTTP clients.
     pub(crate) fn gate(&self) -> &Gate {
         &self.pages.gate
+    }
+
+    pub(crate) fn gate_mut(&mut self) -> &mut Gate {
+        &mut self.pages.gate
     }
 
     /// An unused ID for a client of the store.
@@ -173,7 +198,7 @@ impl Clients {
     /// Sets the other nodes of the cluster, so that their MAC addresses need not be resolved.
     pub(crate) fn set_peers(&mut self, peers: &[NodeId]) {
         self.pages.gate.set_peers(peers);
-        if let Some(stack) = stack_mut(&mut self.stacks, Nic::Cluster) {
+        if let Some(stack) = stack_mut(&mut self.stacks, Nic::Cluster).filter(|_| !self.is_routed) {
             stack.set_neighbours(peers.iter().map(|peer| (cluster_ip(*peer), cluster_mac(*peer))));
         }
     }

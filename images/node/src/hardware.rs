@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use base::Prng;
 use pool::{PAGE_BYTES, Pool};
-use service::{DiskLayout, Identity, Start, Stop, Volume, VolumeDefinition};
+use service::{BootDisk, DiskLayout, Identity, Machine, Start, Stop, Volume, VolumeDefinition};
 use store::{Kind, Partition};
 use telemetry::{Instruments, Probe};
 
@@ -25,6 +25,12 @@ pub struct Hardware {
     pub memory_bytes: usize,
     /// The partitions of services that the disk has, even of those that this node does not run.
     pub volumes: Vec<Volume>,
+    /// The images on the disk, if the machine has booted one of them.
+    pub boot: Option<BootDisk>,
+    /// The MAC address of the NIC on a routed network.
+    pub mac: [u8; 6],
+    /// The MTU of the clients' NIC.
+    pub outside_mtu: u16,
     /// Its keys, if it was given some.
     pub identity: Option<Identity>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
@@ -44,6 +50,9 @@ impl Hardware {
             disk_sectors,
             memory_bytes,
             volumes: Vec::new(),
+            boot: None,
+            mac: [2, 0, 0, 0, 0, 1],
+            outside_mtu: Settings::MTU_MAX,
             identity: None,
             has_continuous_clock: false,
             entropy: 1,
@@ -89,6 +98,8 @@ impl Hardware {
             .identity
             .take()
             .map(|it| Identity { keyring: it.keyring.with_tables_up_to(table_bytes), ..it });
+        let (disk_sectors, memory_bytes) = (self.disk_sectors, self.memory_bytes);
+        let machine = Machine { disk_sectors, memory_bytes, boot: self.boot.take() };
         Services::start(settings.tracing.collector.is_some(), |service| {
             (service.start)(Start {
                 id: settings.id,
@@ -104,6 +115,7 @@ impl Hardware {
                 volumes: &self.volumes,
                 may_format: settings.may_format,
                 blocks: &self.blocks,
+                machine: &machine,
                 memory: memory.sizes(),
                 probe,
                 seed: prng.next_u64(),

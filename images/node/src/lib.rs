@@ -50,9 +50,9 @@ pub use hardware::Hardware;
 pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
-pub use service::{Identity, Nic, Stop};
+pub use service::{BootDisk, Identity, Nic, Stop};
 pub use settings::{
-    Access, DNS_PORT, HTTP_PORT, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls,
+    Access, DNS_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls,
     image_has_setting, settings_marker,
 };
 pub use statistics::MachineReport;

@@ -39,9 +39,11 @@ mod executing;
 mod health;
 mod held;
 mod iteration;
+mod network;
 mod nics;
 mod proposals;
 mod requests;
+mod seizure;
 mod shutdown;
 mod slices;
 mod snapshots;
@@ -93,6 +95,10 @@ pub struct Node {
     held: Held,
     clients: Clients,
     traffic: Traffic,
+    /// Only on a routed network.
+    routed: Option<Box<network::Routed>>,
+    disk: seizure::DiskUse,
+    is_confirmed: bool,
     probe: Probe,
     log: LogBuffer,
     monitor: Monitor,
@@ -191,9 +197,12 @@ impl Node {
         if cfg!(feature = "adversary") {
             log::warn!(logger: log.at(now), target: "adversary", "{FOR_TESTS}");
         }
-        let clients = Clients::new(&settings, &hardware.packets, &memory, prng.next_u64(), now);
+        let clients = Clients::new(&settings, &hardware, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
-        let traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
+        let mut traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
+        let routed =
+            network::Routed::new(&settings, hardware.mac, &hardware.packets, hardware.entropy, now);
+        routed.iter().for_each(|_| traffic.set_mac(hardware.mac));
         let services = hardware.start_services(&settings, &memory, &probe, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
@@ -212,6 +221,9 @@ impl Node {
             held: Held::default(),
             clients,
             traffic,
+            routed: routed.map(Box::new),
+            disk: seizure::DiskUse::default(),
+            is_confirmed: false,
             about: About {
                 settings,
                 packets: hardware.packets,
@@ -274,7 +286,11 @@ impl Node {
         match nic {
             Nic::Cluster => {
                 self.pending = self.pending.max(Pending::Log);
-                let Some(frame) = self.replica.handle_frame(frame, now) else { return };
+                let foreign = match self.routed {
+                    Some(_) => self.take_routed(frame, now),
+                    None => self.replica.handle_frame(frame, now),
+                };
+                let Some(frame) = foreign else { return };
                 match notice::time::parse_reply(&frame) {
                     Some(reply) => self.probe.get().handle_time_reply(reply),
                     None => self.clients.handle_frame(nic, frame, now),
@@ -288,6 +304,7 @@ impl Node {
     /// Handles a disk completion.
     pub fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
         self.note_time(now);
+        self.count_completion(now);
         // Writes of the log may be queued behind those of services.
         if !matches!(completion.operation, block::Operation::Read { .. }) {
             self.replica.note_disk_progress(now);
@@ -334,6 +351,7 @@ impl Node {
             self.monitor.poll_timeout(),
             self.timekeeper.poll_timeout(),
             self.probe.get().poll_timeout(),
+            self.routed.as_ref().map(|it| it.poll_timeout()),
         ]);
         let traffic = self.traffic.poll_timeout();
         let work =
@@ -346,6 +364,11 @@ impl Node {
     /// `raft_trace`).
     pub fn set_trace(&mut self, is_on: bool, now: Instant) {
         self.replica.set_trace(is_on, now);
+    }
+
+    /// Whether an operator has confirmed the image, if that was on trial.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
     }
 
     /// The Raft node, once the disk has been read.

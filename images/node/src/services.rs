@@ -22,6 +22,7 @@ pub(crate) const SERVICES: &[&Definition] = &[
     &trace_service::DEFINITION,
     &mesh_service::DEFINITION,
     &containers_service::DEFINITION,
+    &machine_service::DEFINITION,
     #[cfg(any(test, feature = "example"))]
     &visits::DEFINITION,
     #[cfg(any(test, feature = "example"))]

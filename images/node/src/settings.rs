@@ -1,4 +1,4 @@
-//! The settings of a node: `coterie.KEY=VALUE` on the kernel command line.
+//! The settings of a node: `coterie.KEY=VALUE` on the kernel command line, or in user data.
 //!
 //! `docs/configuration.md` lists them.
 //!
@@ -14,7 +14,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 
 use base::limits::CLUSTER_NODES_MAX;
-use base::{ClusterId, Name, NodeId, limits};
+use base::{ClusterId, Host, Name, NodeId, limits};
+use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
 use service::Offer;
@@ -41,6 +42,8 @@ pub struct Settings {
     pub beginning: Beginning,
     /// Whether to format an empty disk. If not, an empty disk is treated as one that has lost its data.
     pub may_format: bool,
+    /// Set if the node has one NIC on an ordinary network, for other nodes and for clients.
+    pub network: Option<Network>,
     /// The address for clients, if the node has a NIC for their network.
     pub outside: Option<Outside>,
     /// The DNS servers that resolve names for it.
@@ -60,8 +63,6 @@ pub struct Settings {
     pub ring_size: u16,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
-    /// The same on the clients' network. It is no setting: only the NIC lowers it.
-    pub outside_mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,
     /// How long a start waits for members that do not answer, before it takes part without their check.
@@ -90,6 +91,25 @@ pub enum Reads {
     Index,
     /// It relies on the lease that a majority has granted, and on bounded clock drift.
     Lease,
+}
+
+/// A routed network.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Network {
+    /// The node's address, unless it comes from DHCP.
+    pub attachment: Option<Attachment>,
+    /// Where nodes are, perhaps also this one.
+    pub hosts: Vec<(NodeId, Host)>,
+}
+
+impl Network {
+    /// The name under which a node asks for its address: the first label of its own, if it has one.
+    pub(crate) fn host_name(&self, id: NodeId) -> String {
+        let own =
+            self.hosts.iter().find(|(other, _)| *other == id).and_then(|(_, host)| host.name());
+        own.and_then(|name| name.split('.').next())
+            .map_or_else(|| alloc::format!("coterie-{id}"), String::from)
+    }
 }
 
 /// An address on the clients' network.
@@ -136,6 +156,14 @@ pub enum SettingsError {
     /// There are more peers than the maximum size of a cluster.
     #[error("coterie.peers lists {0} nodes; at most {CLUSTER_NODES_MAX} are supported")]
     TooManyPeers(usize),
+    /// A node of a routed network has no address.
+    #[error("node {0} has no address: on a routed network, name each node as NUMBER@ADDRESS")]
+    NoHost(NodeId),
+    /// A routed network has no separate one for clients.
+    #[error(
+        "a node on a routed network has one NIC: use coterie.network instead of coterie.outside"
+    )]
+    TwoNetworks,
     /// The labels do not go together, for this reason.
     #[error("bad setting 'coterie.labels': {0}")]
     Labels(&'static str),

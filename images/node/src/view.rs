@@ -27,6 +27,8 @@ pub(crate) struct View<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) raft: Option<&'a RaftNode>,
     pub(crate) links: Option<&'a Links>,
+    /// Only on a routed network.
+    pub(crate) routes: Option<&'a net::routes::Routes>,
     pub(crate) members: Option<&'a Members>,
     pub(crate) admission: Option<&'a Admission>,
     pub(crate) kv: Option<Status>,

@@ -91,6 +91,7 @@ fn audience(request: &Request) -> Audience {
         "/" | "/healthz" | "/livez" | "/readyz" => Audience::Everybody,
         path if path.starts_with(files::FOLDER) => Audience::Everybody,
         SHELL => Audience::Operators,
+        path if path.starts_with(MACHINE) => Audience::Operators,
         _ => Audience::Clients,
     }
 }
@@ -193,6 +194,8 @@ enum Own {
 }
 
 const SHELL: &str = "/v1/shell";
+/// The routes that expose or replace the whole node begin with this.
+const MACHINE: &str = "/v1/machine";
 
 /// The routes of the node itself.
 const OWN: [(&str, &str, Own); 9] = [

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::any::Any;
+use core::net::{Ipv4Addr, SocketAddrV4};
 
 use base::{Instant, NodeId};
 use block::BlockCompletion;
@@ -53,6 +54,8 @@ pub enum Event<'a> {
     Date(u64),
     /// The same by this machine's own clock, which other nodes cannot influence.
     OwnDate(u64),
+    /// On a routed network: the node has this address and these DNS servers from now on.
+    Network(Option<Ipv4Addr>, &'a [SocketAddrV4]),
     /// A UDP datagram has arrived at a port of the service. Its sender may be forged.
     Datagram(Datagram),
     /// The service has this many bytes of [spare memory](crate::Resource::SpareMemory) from now on. If that

@@ -42,7 +42,7 @@ pub use offer::{Labels, Offer};
 pub use request::{NEXT_PART, Request, RequestId, Route, RouteArguments, ShellCommand, parse};
 pub use response::{ErrorCode, Response, ServiceError, invalid};
 pub use slice::Slice;
-pub use start::{MemorySizes, Start, Started, Stop, Volume};
+pub use start::{BootDisk, Machine, MemorySizes, Start, Started, Stop, Volume};
 pub use state_machine::{MachineDefinition, Position, StateMachine};
 pub use stream::{Carrier, Nic, Room, Stream, StreamId, StreamNews, Streams};
 

@@ -40,6 +40,8 @@ pub struct Start<'a> {
     pub may_format: bool,
     /// The node's own disk buffers.
     pub blocks: &'a Pool,
+    /// The machine as a whole.
+    pub machine: &'a Machine,
     /// How much memory there is.
     pub memory: MemorySizes,
     /// For spans beyond the one that the node makes of each request.
@@ -64,6 +66,30 @@ pub struct Volume {
     pub partition: Partition,
     /// The buffers for its requests.
     pub blocks: Pool,
+}
+
+/// The machine of a node.
+#[derive(Clone, Debug)]
+pub struct Machine {
+    /// The size of its disk, without what it boots from.
+    pub disk_sectors: u64,
+    /// The size of its heap.
+    pub memory_bytes: usize,
+    /// The images on its disk, if it has booted one of them.
+    pub boot: Option<BootDisk>,
+}
+
+/// The images on a bootable disk. They lie before the data, so the numbers of their sectors have wrapped around.
+#[derive(Clone, Debug)]
+pub struct BootDisk {
+    /// How the loader has started the node.
+    pub start: bootdisk::Start,
+    /// The first sector and the number of sectors of each slot.
+    pub slots: [(u64, u64); 2],
+    /// Where the record is …
+    pub record_sector: u64,
+    /// … and what it says.
+    pub record: bootdisk::Record,
 }
 
 /// The sizes by which services choose their limits.

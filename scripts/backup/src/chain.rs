@@ -4,16 +4,13 @@ use std::io::Read;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ledger::{Archived, Author, Decision, Epoch, Fault, Ledger, Request, Verifier};
+use ledger::{Archived, Author, Decision, Epoch, Fault, LINK_SERIAL, Ledger, Request, Verifier};
 use ledger_service::entry_proof;
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Records;
 use crate::keys::Keys;
 use crate::manifest::LedgerSummary;
-
-/// The serial of the request with a link. Running nodes begin at 2³² + 1, so no client can make one sign it.
-pub(crate) const LINK_SERIAL: u64 = 1;
 
 /// The end of a ledger, as the first entry of the next one names it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -12,6 +12,11 @@ pub trait Device {
     /// Its size.
     fn sectors(&self) -> u64;
 
+    /// Whether a node writes to it between one read and the next.
+    fn is_in_use(&self) -> bool {
+        false
+    }
+
     /// Fills `bytes` from this sector on.
     ///
     /// # Errors
@@ -28,6 +33,10 @@ pub trait Device {
 impl<D: Device> Device for &mut D {
     fn sectors(&self) -> u64 {
         (**self).sectors()
+    }
+
+    fn is_in_use(&self) -> bool {
+        (**self).is_in_use()
     }
 
     fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {
@@ -110,6 +119,10 @@ impl Overlay<'_> {
 impl Device for Overlay<'_> {
     fn sectors(&self) -> u64 {
         self.changes.sectors
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.below.is_in_use()
     }
 
     fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {

@@ -36,6 +36,8 @@ pub struct Replayed {
     pub end: LogEnd,
     /// The latest term that the node has seen.
     pub latest_term: Term,
+    /// The encoded members as of the state; nothing if the log has never named them.
+    pub(crate) members: Vec<u8>,
 }
 
 /// The disk of a node that is off, or a copy of one moment.
@@ -92,7 +94,7 @@ impl<'a> NodeDisk<'a> {
         Overlay::new(self.device, self.sectors.max(self.device.sectors()))
     }
 
-    fn log_location(&self) -> Location {
+    pub(crate) fn log_location(&self) -> Location {
         let others = self.region.clone().into_iter().flat_map(Region::partitions);
         Location::of_log(self.owner(), self.sectors, others.collect())
     }
@@ -121,6 +123,8 @@ impl<'a> NodeDisk<'a> {
         let (mut replay, mut reached) = load_snapshot(&mut log, memory_bytes)?;
         let (snapshot, last) = (reached.index, committed.unwrap_or(end.index));
         ensure!(last <= end.index, "the log ends at entry {}, before entry {last}", end.index);
+        let mut members =
+            Vec::from_iter(log.found.snapshot.iter().flat_map(|it| it.meta.configuration.to_vec()));
         while reached.index < last {
             let records = log.read(reached.index.next(), last)?;
             if records.is_empty() {
@@ -128,6 +132,9 @@ impl<'a> NodeDisk<'a> {
                 break;
             }
             for Record { index, term, kind, payload } in records {
+                if kind == Payload::CONFIGURATION {
+                    members = payload.to_vec();
+                }
                 let payload = Payload::from_parts(kind, payload).ok();
                 let payload =
                     payload.with_context(|| format!("entry {index} has an unknown type"))?;
@@ -138,7 +145,11 @@ impl<'a> NodeDisk<'a> {
         ensure!(reached.index > LogIndex(0), "the disk has no intact entry of the log");
         let latest_term = log.found.hard_state.term;
         let state = State::of(replay)?;
-        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term })
+        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, members })
+    }
+
+    pub(crate) fn images_partition(&self) -> Option<store::Partition> {
+        self.table.partition(Kind::IMAGES)
     }
 
     pub(crate) fn has_ledger(&self) -> bool {
@@ -190,7 +201,7 @@ impl<'a> NodeDisk<'a> {
         wanted: &[Digest],
         mut visit: impl FnMut(Digest, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let partition = self.table.partition(Kind::IMAGES).filter(|_| !wanted.is_empty());
+        let partition = self.images_partition().filter(|_| !wanted.is_empty());
         let Some(partition) = partition else { return Ok(()) };
         let mut overlay = self.overlay();
         let mut images = Images::open(&mut overlay, partition)?;

@@ -102,7 +102,7 @@ impl<R: Read + Seek> Backup<R> {
 
     /// For each disk, the indices in the manifest of the images that it gets. Every image has one copy before
     /// any has a second.
-    fn place_images(&self, shape: Shape) -> anyhow::Result<Vec<Vec<usize>>> {
+    pub(crate) fn place_images(&self, shape: Shape) -> anyhow::Result<Vec<Vec<usize>>> {
         let mut empty = Sparse::new(shape.disk_sectors);
         let images = shape.images().map(|partition| Images::open(&mut empty, partition));
         let (slots, blocks) = images.transpose()?.map_or((0, 0), Images::room);
@@ -155,8 +155,11 @@ impl<R: Read + Seek> Backup<R> {
         let shares = self.place_images(new.shape)?.into_iter().zip(self.first_entry(new)?);
         for ((id, disk), (images, logs)) in ids.into_iter().zip(disks).zip(shares) {
             let owner = (new.cluster, id);
-            self.write_state(disk, new.shape, owner, &meta)
-                .and_then(|()| self.write_images(disk, new.shape, &images))
+            let location = new.shape.log_location(owner);
+            Log::format(disk, location.clone())
+                .map(drop)
+                .and_then(|()| self.write_state(disk, location, &meta))
+                .and_then(|()| self.write_images(disk, new.shape.images(), &images))
                 .and_then(|()| write_ledger(disk, new.shape, owner, &logs))
                 .with_context(|| format!("the disk of node {id}"))?;
         }
@@ -176,19 +179,19 @@ impl<R: Read + Seek> Backup<R> {
         genesis::decide(&keyring, new.secrets, &last.end)
     }
 
-    fn write_state(
+    /// Replaces what the log on a disk has.
+    pub(crate) fn write_state(
         &mut self,
         disk: &mut dyn Device,
-        shape: Shape,
-        owner: (ClusterId, NodeId),
+        location: Location,
         meta: &SnapshotMeta,
     ) -> anyhow::Result<()> {
         let (mut written, mut read) = (Hasher::new(), Hasher::new());
         let parts =
             self.state.snapshot(&meta.configuration).inspect(|part| _ = written.update(part));
-        Log::format(disk, shape.log_location(owner))?.install(meta.clone(), parts)?;
-        let mut overlay = Overlay::new(disk, shape.disk_sectors);
-        let mut log = Log::open(&mut overlay, shape.log_location(owner))?;
+        Log::open(disk, location.clone())?.install(meta.clone(), parts)?;
+        let mut overlay = Overlay::new(disk, disk.sectors());
+        let mut log = Log::open(&mut overlay, location)?;
         let is_intact = log.visit_snapshot(|part| {
             read.update(part);
             Ok(())
@@ -200,17 +203,19 @@ impl<R: Read + Seek> Backup<R> {
         Ok(())
     }
 
-    fn write_images(
+    pub(crate) fn write_images(
         &mut self,
         disk: &mut dyn Device,
-        shape: Shape,
+        partition: Option<Partition>,
         indices: &[usize],
     ) -> anyhow::Result<()> {
-        let Some(partition) = shape.images().filter(|_| !indices.is_empty()) else { return Ok(()) };
-        let mut images = Images::open(disk, partition)?;
+        if indices.is_empty() {
+            return Ok(());
+        }
+        let mut images = Images::open(disk, partition.context("it has no partition for images")?)?;
         indices.iter().try_for_each(|index| {
             let (digest, image) = self.image(*index)?;
-            images.write(digest, &image)
+            if images.read(digest)?.is_some() { Ok(()) } else { images.write(digest, &image) }
         })
     }
 }

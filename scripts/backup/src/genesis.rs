@@ -8,10 +8,10 @@ use base::{Instant, NodeId};
 use bft::{BftNode, Config, FaultBound, Message, Output, Record};
 use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, SigningKey};
-use ledger::{Archived, Author, Decision, Request};
+use ledger::{Archived, Author, Decision, LINK_SERIAL, Request};
 use ledger_service::signed_record;
 
-use crate::chain::{LINK_SERIAL, Link};
+use crate::chain::Link;
 
 const START: Instant = Instant::ORIGIN;
 /// Far more than replicas need if no message is lost.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use base::codec::Codec;
 use base::{ClusterId, NodeId};
-use crypto::{Keyring, SigningKey, VerifyingKey};
+use crypto::{Keyring, Signature, SigningKey, VerifyingKey};
 use hex::FromHex;
 use ledger::{Endorsement, Subject};
 use node::Identity;
@@ -20,24 +20,25 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// What follows the secret key in the key file of a new node: these keys, and its invitation. `None`
-    /// unless the `signers` are the secret keys of a quorum.
+    /// What follows the secret key in the key file of a new node: these keys, and its invitation. Founders
+    /// sign with their secret keys among the `signers`, or else when they are `asked`. `None` unless that
+    /// makes a quorum.
     pub fn invite(
         &self,
         node: NodeId,
         key: VerifyingKey,
         signers: &[SigningKey],
+        ask: &dyn Fn(NodeId) -> Option<Signature>,
     ) -> Option<Vec<u8>> {
         let (subject, mut invitation) =
             (Subject::Invitation(node, key.to_bytes()), Endorsement::default());
         let mut file = (self.keyring.size() as u16).to_le_bytes().to_vec();
         for (founder, public) in self.keyring.members() {
             file.extend((founder, public.to_bytes()).to_bytes());
-            let is_short = invitation.signatures().len() < ledger::quorums(&self.keyring).quorum();
-            if let Some(secret) =
-                signers.iter().find(|it| is_short && it.verifying_key() == *public)
-            {
-                invitation.add(founder, secret.sign(&subject.statement(&self.keyring)));
+            if invitation.signatures().len() < ledger::quorums(&self.keyring).quorum() {
+                let secret = signers.iter().find(|it| it.verifying_key() == *public);
+                let own = secret.map(|it| it.sign(&subject.statement(&self.keyring)));
+                own.or_else(|| ask(founder)).into_iter().for_each(|it| invitation.add(founder, it));
             }
         }
         invitation.proves(subject, &self.keyring).then(|| [file, invitation.to_bytes()].concat())
@@ -52,11 +53,11 @@ impl Keys {
         (0..self.keyring.size()).filter_map(member).collect()
     }
 
-    /// The inverse of [`Keys::members`].
-    pub(crate) fn of_members(
-        cluster: &str,
-        members: &BTreeMap<u16, String>,
-    ) -> anyhow::Result<Keys> {
+    /// The keys of a cluster, in hexadecimal by the numbers of their nodes.
+    ///
+    /// # Errors
+    /// If one is invalid.
+    pub fn of_members(cluster: &str, members: &BTreeMap<u16, String>) -> anyhow::Result<Keys> {
         let cluster = ClusterId(u64::from_be_bytes(
             FromHex::from_hex(cluster).ok().context("invalid cluster")?,
         ));

@@ -24,6 +24,7 @@ mod keys;
 mod log;
 mod manifest;
 mod merging;
+mod overwriting;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -38,4 +39,5 @@ pub use file::Backup;
 pub use founding::{INDEX_GAP, NewCluster, Shape};
 pub use keys::Keys;
 pub use manifest::{Contents, ImageSummary, LedgerSummary, Manifest};
+pub use overwriting::NotEmpty;
 pub use state::State;

@@ -18,6 +18,7 @@ const READ_BYTES: usize = 1 << 20;
 const BUFFERS: (usize, usize) = (4, 1 << 16);
 
 /// Where a store is, and whose.
+#[derive(Clone)]
 pub(crate) struct Location {
     first: u64,
     config: Config,
@@ -91,7 +92,10 @@ impl Driver<'_> {
 impl<'a> Log<'a> {
     /// Recovers an existing store.
     pub(crate) fn open(device: &'a mut dyn Device, location: Location) -> anyhow::Result<Log<'a>> {
-        let store = Store::new(location.config, Pool::on_heap(BUFFERS.0, BUFFERS.1))?;
+        let mut store = Store::new(location.config, Pool::on_heap(BUFFERS.0, BUFFERS.1))?;
+        if device.is_in_use() {
+            store.expect_later_writes();
+        }
         let mut driver = Driver { device, first: location.first, store };
         let found = driver.drive()?.into_iter().find_map(|output| match output {
             Output::Recovered(found) => Some(found),
@@ -170,6 +174,8 @@ impl<'a> Log<'a> {
         parts: impl Iterator<Item = Bytes>,
     ) -> anyhow::Result<()> {
         let (index, term) = (meta.index, meta.term);
+        // A log must never be ahead of the term that its node has seen.
+        self.persist(Some(HardState { term, vote: None }), Vec::new())?;
         self.store().begin_snapshot(meta)?;
         for part in parts {
             self.store().append_snapshot(&part)?;

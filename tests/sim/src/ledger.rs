@@ -38,7 +38,9 @@ pub fn identity(id: NodeId, cluster: ClusterId, members: u16) -> Identity {
     }
     let founders = Vec::from_iter((1..=members).map(node).map(key));
     file.extend(
-        keys(cluster, members).invite(id, key(id).verifying_key(), &founders).expect("all sign"),
+        keys(cluster, members)
+            .invite(id, key(id).verifying_key(), &founders, &|_| None)
+            .expect("all sign"),
     );
     Identity::take(id, cluster, &mut file).expect("the file is well-formed")
 }

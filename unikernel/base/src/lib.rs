@@ -12,6 +12,7 @@ mod backoff;
 mod budget;
 pub mod checksum;
 pub mod codec;
+pub mod host;
 mod id;
 mod id_map;
 pub mod limits;
@@ -22,6 +23,7 @@ mod time;
 
 pub use backoff::Backoff;
 pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
+pub use host::Host;
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use id_map::IdMap;
 /// For maps that stay small: a sorted vector, which never shrinks. Each type of `BTreeMap` adds 5 to 11 KB to

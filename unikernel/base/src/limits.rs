@@ -222,8 +222,15 @@ pub const SNAPSHOT_PART_MAX_BYTES: usize = 64 * 1024;
 /// Maximum number of unacknowledged snapshot chunks per follower.
 pub const SNAPSHOT_PARTS_IN_FLIGHT_MAX: usize = 4;
 
-/// Maximum encoded size of a configuration: four lists of members, one of former members, and their lengths.
-pub const CONFIGURATION_MAX_BYTES: usize = 2 * (5 + 4 * CLUSTER_NODES_MAX + NODE_ID_MAX as usize);
+/// Maximum encoded size of a configuration.
+pub const CONFIGURATION_MAX_BYTES: usize = 1280;
+
+/// What that leaves for the hosts of its members. Its five lists have their lengths, each member at most twice,
+/// and the former members.
+pub const CONFIGURATION_HOSTS_MAX_BYTES: usize =
+    CONFIGURATION_MAX_BYTES - 2 * (5 + 2 * CLUSTER_NODES_MAX + NODE_ID_MAX as usize);
+
+const _: () = assert!(CONFIGURATION_HOSTS_MAX_BYTES >= 7 * CLUSTER_NODES_MAX, "all addresses fit");
 
 /// Maximum number of damaged entries that a member tracks; further ones are found again when they are read.
 pub const DAMAGED_ENTRIES_MAX: usize = 1024;
@@ -478,3 +485,6 @@ pub const SCRUB_EVERY_MS: u64 = 2_000;
 /// Approximate number of bytes that a scrub step verifies: 128 KiB a second, so that 64 MiB take nine
 /// minutes.
 pub const SCRUB_STEP_MAX_BYTES: usize = 256 * 1024;
+
+/// The least room for the data of a node, in MiB.
+pub const DISK_MIB_MIN: u32 = 16;

@@ -1,8 +1,10 @@
-//! Addresses of nodes. They are derived from the node ID, so no address resolution is needed.
+//! Addresses of nodes. On the cluster's own network they are derived from the node ID, so no address resolution is needed.
 
+use core::fmt;
 use core::net::IpAddr;
 
 use base::NodeId;
+pub use smoltcp::wire::EthernetAddress as Mac;
 use smoltcp::wire::{EthernetAddress, Ipv4Address};
 
 /// The MAC address of a node's NIC on the cluster network: 02:77:00:00 and the node ID.
@@ -48,3 +50,41 @@ pub const CLUSTER_PREFIX: u8 = 24;
 
 /// Source and destination UDP port of frames between nodes.
 pub const LINK_PORT: u16 = 7077;
+
+/// The place of a NIC in an IPv4 network.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Attachment {
+    /// Its address.
+    pub address: Ipv4Address,
+    /// The prefix length of its subnet, up to 32.
+    pub prefix: u8,
+    /// The router to other networks. It is a neighbour, even if it is outside of the subnet.
+    pub gateway: Option<Ipv4Address>,
+}
+
+impl Attachment {
+    /// Parses `A.B.C.D/PREFIX[,GATEWAY]`.
+    pub fn parse(text: &str) -> Option<Attachment> {
+        let unicast = |text: &str| text.parse().ok().filter(|it| base::host::is_unicast(*it));
+        let (network, gateway) = match text.split_once(',') {
+            Some((network, gateway)) => (network, Some(unicast(gateway)?)),
+            None => (text, None),
+        };
+        let (address, prefix) = network.split_once('/')?;
+        let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32)?;
+        Some(Attachment { address: unicast(address)?, prefix, gateway })
+    }
+
+    /// The neighbour that takes packets for this address.
+    pub fn next_hop(self, to: Ipv4Address) -> Option<Ipv4Address> {
+        let is_near = (to.to_bits() ^ self.address.to_bits()).leading_zeros() >= self.prefix.into();
+        if is_near { Some(to) } else { self.gateway }
+    }
+}
+
+impl fmt::Display for Attachment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.prefix)?;
+        self.gateway.map_or(Ok(()), |gateway| write!(f, ",{gateway}"))
+    }
+}

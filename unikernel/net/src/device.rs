@@ -73,7 +73,7 @@ impl Offloads {
 #[derive(Debug)]
 pub struct FrameDevice {
     pool: Pool,
-    mtu: usize,
+    pub(crate) mtu: usize,
     offloads: Option<Offloads>,
     pub(crate) received: VecDeque<Frame>,
     pub(crate) outgoing: VecDeque<Outgoing>,

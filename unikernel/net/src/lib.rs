@@ -1,7 +1,8 @@
 //! Networking between nodes, and with clients.
 //!
 //! - [`links`]: reliable messages between nodes, directly on Ethernet frames.
-//! - [`host`]: all other traffic of a NIC: ARP, ping, and TCP connections of clients (smoltcp).
+//! - [`routes`]: carries their frames over an ordinary IP network.
+//! - [`host`]: all other traffic of a NIC: ARP, DHCP, ping, and TCP connections of clients (smoltcp).
 //! - [`device`]: smoltcp's device, with checksum and segmentation offloads.
 //! - [`http`]: parsing of HTTP/1.1 requests, and encoding of responses.
 //!
@@ -18,3 +19,4 @@ pub mod host;
 pub mod http;
 pub mod links;
 mod packet;
+pub mod routes;

@@ -53,6 +53,10 @@ pub(crate) fn udp_datagram(frame: &[u8], own: Ipv4Cidr) -> Option<(u16, SocketAd
         .then(|| (udp.dst_port(), SocketAddrV4::new(ip.src_addr(), udp.src_port()), udp.payload()))
 }
 
+pub(crate) fn icmp_message(frame: &[u8]) -> Option<&[u8]> {
+    Some(Packet::of(frame).filter(|packet| packet.protocol == IpProtocol::Icmp)?.payload)
+}
+
 pub(crate) fn is_arp(frame: &[u8]) -> bool {
     EthernetFrame::new_checked(frame).is_ok_and(|frame| frame.ethertype() == EthernetProtocol::Arp)
 }

@@ -44,12 +44,17 @@ pub struct Buttons {
 impl Buttons {
     /// Enables those that the machine has.
     pub fn enable(interrupts: &Interrupts) -> Buttons {
+        Buttons::enable_with(|line| interrupts.change_line(line))
+    }
+
+    /// The same, with what is to be done for each of their interrupt lines.
+    pub(crate) fn enable_with(route: impl FnMut(u32)) -> Buttons {
         let tables = boot::tables();
         let event_line = tables.event_line.filter(|_| firmware::is_present());
         // A missing port reads as all ones.
         let keys = (keyboard_status() != u8::MAX).then_some(0);
         let lines = [tables.button.map(|it| it.line), event_line, keys.map(|_| KEYBOARD_LINE)];
-        lines.into_iter().flatten().for_each(|line| interrupts.change_line(line));
+        lines.into_iter().flatten().for_each(route);
         Buttons {
             status: tables.button.map(enable_fixed),
             has_qemu_events: event_line.is_some(),

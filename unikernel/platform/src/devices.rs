@@ -69,7 +69,7 @@ pub fn on_pci<E: From<DiscoveryError>>(
 }
 
 fn interrupts_us(kind: DeviceType) -> bool {
-    matches!(kind, DeviceType::Network | DeviceType::Block)
+    matches!(kind, DeviceType::Network | DeviceType::Block | DeviceType::ScsiHost)
 }
 
 /// Each queue in use has an interrupt of its own. Configuration changes share one among all devices.
@@ -80,6 +80,7 @@ fn send_messages(
 ) -> Result<(), DiscoveryError> {
     let queues: &[u16] = match device_type {
         DeviceType::Network => &[virtio::net::RECEIVE_QUEUE, virtio::net::TRANSMIT_QUEUE],
+        DeviceType::ScsiHost => &[virtio::blk::SCSI_QUEUE],
         _ => &[virtio::blk::REQUEST_QUEUE],
     };
     for &queue in queues {

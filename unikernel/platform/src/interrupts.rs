@@ -14,7 +14,7 @@ use x86_64::structures::idt::{HandlerFunc, InterruptDescriptorTable, InterruptSt
 use x86_64::{instructions, set_general_handler};
 
 use crate::power::{self, Exit};
-use crate::serial::Serial;
+use crate::screen::Everywhere;
 use crate::{apic, ioapic};
 
 /// The first vector of the node; lower ones are exceptions and the kernel's lines.
@@ -232,10 +232,14 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
 
 /// Reports an exception of the processor, and ends the machine.
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
+    const NMI: u8 = 2;
+    if vector == NMI && crate::watchdog::handle_interrupt() {
+        return;
+    }
     let address = x86_64::registers::control::Cr2::read_raw();
     // Errors are ignored: there is nobody left to report them to.
     let _ = writeln!(
-        Serial::new(),
+        Everywhere,
         "\ncoterie: fatal: exception {vector} ({}) at {:#x}, error code {:#x}, address {address:#x}, \
          stack {:#x}",
         exception_name(vector),

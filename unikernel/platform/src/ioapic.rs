@@ -15,6 +15,8 @@ const REDIRECTION: u32 = 0x10;
 const VERSION: u32 = 0x01;
 /// Mask bit of a redirection register.
 const MASKED: u32 = 1 << 16;
+/// Its delivery mode for a non-maskable interrupt.
+const NMI: u32 = 4 << 8;
 
 /// Selects a register, and returns the window to access it.
 fn select(apic: IoApic, register: u32) -> *mut u32 {
@@ -45,12 +47,25 @@ pub(crate) fn mask_all() {
 /// Routes `line` to `vector` on the processor `apic_id`: fixed, edge-triggered, active high, unmasked. `None`
 /// if the machine has no such line.
 pub(crate) fn route(line: u32, vector: u8, apic_id: u8) -> Option<()> {
+    redirect(line, vector.into(), apic_id)
+}
+
+/// The same for a non-maskable interrupt.
+pub(crate) fn route_as_nmi(line: u32, apic_id: u8) -> Option<()> {
+    redirect(line, NMI, apic_id)
+}
+
+pub(crate) fn mask(line: u32) {
+    redirect(line, MASKED, 0);
+}
+
+fn redirect(line: u32, entry: u32, apic_id: u8) -> Option<()> {
     let input = |apic: &IoApic| {
         line.checked_sub(apic.first_line).filter(|input| *input <= last_input(*apic))
     };
     let mut all = boot::tables().io_apics.iter().chain([&FIRST]);
     let (apic, input) = all.find_map(|apic| Some((*apic, input(apic)?)))?;
     write(apic, REDIRECTION + 2 * input + 1, u32::from(apic_id) << 24);
-    write(apic, REDIRECTION + 2 * input, u32::from(vector));
+    write(apic, REDIRECTION + 2 * input, entry);
     Some(())
 }

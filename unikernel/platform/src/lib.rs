@@ -38,4 +38,6 @@ pub mod power;
 #[cfg(feature = "smp")]
 pub mod processors;
 mod rtc;
+pub mod screen;
 pub mod serial;
+pub mod watchdog;

@@ -1,12 +1,17 @@
 //! Power off, reset, and stopping with an exit status for the host.
 
+use core::fmt::Write;
+
 use base::Duration;
 use x86_64::VirtAddr;
 use x86_64::instructions::port::Port;
 use x86_64::instructions::tables::lidt;
 use x86_64::structures::DescriptorTablePointer;
 
+use crate::buttons::{Button, Buttons};
 use crate::clock::Clock;
+use crate::idle::Idle;
+use crate::screen::{Everywhere, Screen};
 use crate::serial::Serial;
 use crate::{boot, firmware};
 
@@ -37,6 +42,9 @@ impl Exit {
     }
 }
 
+/// How long the reason of a failure stays on the screen.
+const LINGER_SECONDS: u64 = 10;
+
 /// The port of QEMU's `isa-debug-exit`.
 const DEBUG_EXIT: u16 = 0xf4;
 /// PM1a control register of QEMU's q35 and pc machines; bit 13 enters the sleep state in bits 10 to 12 (0:
@@ -62,6 +70,9 @@ pub fn exit(exit: Exit) -> ! {
     let report = || unsafe { Port::<u32>::new(DEBUG_EXIT).write(exit.code()) };
     if exit != Exit::PowerOff {
         report();
+        if boot::has_loader() {
+            linger(exit != Exit::Exception);
+        }
     }
     enter_soft_off();
     report();
@@ -72,6 +83,34 @@ pub fn exit(exit: Exit) -> ! {
         unsafe { Port::<u8>::new(KEYBOARD_CONTROLLER).write(0xfe) };
     }
     halt_for_ever()
+}
+
+/// Leaves the reason of a failure on the screen for a while, and then starts again: a machine that boots from a
+/// disk has no supervisor, and may have another image. Returns if the power button is pressed.
+fn linger(may_halt: bool) {
+    // Errors are ignored: there is nobody left to report them to.
+    let _ = writeln!(Everywhere, "coterie: restarting in {LINGER_SECONDS} s");
+    let (clock, mut buttons) = (Clock::new(), Buttons::enable_with(drop));
+    let (end, mut idle) =
+        (clock.now() + Duration::from_secs(LINGER_SECONDS), may_halt.then(|| Idle::new(clock)));
+    while buttons.poll() != Some(Button::Power) {
+        if clock.now() >= end {
+            reset();
+        }
+        idle.iter_mut().for_each(|idle| idle.wait(Some(clock.now() + Duration::from_millis(100))));
+    }
+}
+
+/// Called by the kernel after it has printed a panic on the serial port, and before it resets the machine.
+#[unsafe(no_mangle)]
+fn coterie_panicked(panic: &core::panic::PanicInfo<'_>) {
+    if boot::has_loader() {
+        let _ = writeln!(Screen, "coterie: {panic}");
+        // SAFETY: the write ends QEMU as the kernel would or, where the device is absent, does nothing.
+        unsafe { Port::<u32>::new(DEBUG_EXIT).write(0) };
+        linger(false);
+        self::exit(Exit::PowerOff);
+    }
 }
 
 /// Powers off by ACPI. Returns if the machine has none of the known registers.

@@ -23,6 +23,9 @@ const RATE_8_HZ: u8 = 13;
 const STATUS_B: u8 = 0x0b;
 const BINARY: u8 = 0x04;
 const PERIODIC: u8 = 0x40;
+const ALARM: u8 = 0x20;
+/// The registers of the alarm's second, minute and hour.
+const ALARM_TIME: [u8; 3] = [0x01, 0x03, 0x05];
 /// Reading it clears its flags.
 const STATUS_C: u8 = 0x0c;
 const UPDATED: u8 = 0x10;
@@ -49,6 +52,22 @@ pub(crate) fn start_ticks() -> bool {
 /// machine that was saved more than a minute ago.
 pub(crate) fn take_tick() -> bool {
     read(STATUS_C) & (PERIODIC | UPDATED) != 0
+}
+
+/// Raises the clock's interrupt line in so many seconds, which are less than a day. `None` if there is no clock.
+pub(crate) fn set_alarm(seconds: u32) -> Option<()> {
+    // An update takes less than a millisecond.
+    let now = (0..100_000).take_while(|_| is_present()).find_map(|_| unix_seconds())?;
+    let (at, format) = (now + u64::from(seconds), read(STATUS_B));
+    for (register, number) in ALARM_TIME.into_iter().zip([at % 60, at / 60 % 60, at / 3_600 % 24]) {
+        write(
+            register,
+            if format & BINARY != 0 { number } else { number / 10 * 16 + number % 10 } as u8,
+        );
+    }
+    read(STATUS_C);
+    write(STATUS_B, format | ALARM);
+    Some(())
 }
 
 /// The seconds since 1970. `None` if the second is just changing.
@@ -79,7 +98,7 @@ fn read(register: u8) -> u8 {
 }
 
 fn write(register: u8, value: u8) {
-    // SAFETY: the callers change only the ticks, and nothing else uses the device.
+    // SAFETY: the callers change only the ticks and the alarm, and nothing else uses the device.
     unsafe {
         Port::new(INDEX).write(NMI_DISABLED | register);
         Port::new(DATA).write(value);

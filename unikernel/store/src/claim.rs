@@ -7,7 +7,7 @@ use crate::Table;
 use crate::superblock::MAGIC;
 
 /// The smallest disk of a node. Smaller ones that begin with zeros are CD-ROM images and the like.
-const EMPTY_MIN_SECTORS: u64 = (16 << 20) / SECTOR_BYTES as u64;
+const EMPTY_MIN_SECTORS: u64 = ((base::limits::DISK_MIB_MIN as u64) << 20) / SECTOR_BYTES as u64;
 
 /// How likely a disk is the one that a node should open, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -61,6 +61,14 @@ impl Store {
         })
     }
 
+    /// For a reader whose disk is in use by a node: whatever that has written after the hard state was read is
+    /// no sign of damage. It must be called first, and the writes of this store must not reach the disk.
+    pub fn expect_later_writes(&mut self) {
+        if let State::Recovering(recovery) = &mut self.state {
+            recovery.is_in_use = true;
+        }
+    }
+
     /// Writes a hard state, records, or both, after all previous writes. The write is atomic, if there are no
     /// more than 1024 records. Records are consecutive; they replace everything in the log from the first of
     /// them on. Writes that arrive while the disk is busy are combined, with a single flush.

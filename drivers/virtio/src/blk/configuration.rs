@@ -1,14 +1,15 @@
 //! Feature negotiation and configuration of disks (Virtio 1.3, sections 5.2.3 and 5.2.4).
 
-use block::{BLOCK_MAX_BYTES, SECTOR_BYTES};
+use block::SECTOR_BYTES;
 
+use super::Unit;
 use crate::device::{Device, InitError};
 use crate::transport::Transport;
 
 const FEATURE_SIZE_MAX: u64 = 1 << 1;
-pub(super) const FEATURE_READ_ONLY: u64 = 1 << 5;
+const FEATURE_READ_ONLY: u64 = 1 << 5;
 const FEATURE_BLOCK_SIZE: u64 = 1 << 6;
-pub(super) const FEATURE_FLUSH: u64 = 1 << 9;
+const FEATURE_FLUSH: u64 = 1 << 9;
 /// Features of disks that the driver accepts, in addition to the common ones.
 pub(super) const FEATURES: u64 =
     FEATURE_SIZE_MAX | FEATURE_READ_ONLY | FEATURE_BLOCK_SIZE | FEATURE_FLUSH;
@@ -44,11 +45,6 @@ impl Default for BlkConfig {
     }
 }
 
-/// Size of the disk in sectors.
-pub(super) fn capacity_sectors<T: Transport>(device: &Device<T>) -> Result<u64, InitError> {
-    device.configuration_u64(OFFSET_CAPACITY)
-}
-
 /// Maximum data size of a request.
 pub(super) fn request_bytes_max<T: Transport>(device: &Device<T>) -> Result<usize, InitError> {
     if !device.has(FEATURE_SIZE_MAX) {
@@ -57,14 +53,17 @@ pub(super) fn request_bytes_max<T: Transport>(device: &Device<T>) -> Result<usiz
     device.configuration::<u32>(OFFSET_SIZE_MAX).map(|bytes| bytes as usize)
 }
 
-/// Size of the disk's own sectors. Requests count in sectors of 512 bytes all the same, but hypervisors fail
-/// those that are not aligned to this.
-pub(super) fn block_bytes<T: Transport>(device: &Device<T>) -> Result<usize, InitError> {
-    if !device.has(FEATURE_BLOCK_SIZE) {
-        return Ok(SECTOR_BYTES);
-    }
-    let bytes: u32 = device.configuration(OFFSET_BLOCK_SIZE)?;
-    let is_supported =
-        bytes.is_power_of_two() && (SECTOR_BYTES..=BLOCK_MAX_BYTES).contains(&(bytes as usize));
-    if is_supported { Ok(bytes as usize) } else { Err(InitError::SectorSize(bytes)) }
+/// The disk.
+pub(super) fn unit<T: Transport>(device: &Device<T>) -> Result<Unit, InitError> {
+    let block_bytes = match device.has(FEATURE_BLOCK_SIZE) {
+        true => device.configuration(OFFSET_BLOCK_SIZE)?,
+        false => SECTOR_BYTES as u32,
+    };
+    Ok(Unit {
+        sectors: device.configuration_u64(OFFSET_CAPACITY)?,
+        block_bytes,
+        is_read_only: device.has(FEATURE_READ_ONLY),
+        has_flush: device.has(FEATURE_FLUSH),
+        address: None,
+    })
 }

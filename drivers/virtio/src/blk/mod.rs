@@ -8,33 +8,36 @@
 //! request is not sent to the device, and completes with an error, like one that the device rejects. If the
 //! device violates the protocol it is reset, and all requests complete with [`BlockError::Device`].
 //!
+//! Behind a SCSI controller the header is a command, and the status a response, which comes before the data
+//! of a read.
+//!
 //! If the sectors of the disk are larger than 512 bytes, all requests pass through [`LargeSectors`].
 
 mod area;
 mod configuration;
+mod opening;
+mod scsi;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
-use block::{BLOCK_MAX_BYTES, LargeSectors};
+use block::LargeSectors;
 use block::{BlockCompletion, BlockDevice, BlockError, BlockRequest, Operation, SECTOR_BYTES};
-use pool::{PacketBuffer, Pool, Region};
+use pool::{PacketBuffer, Pool};
 
-use crate::device::{Device, Fault, InitError};
+use crate::device::{Device, Fault};
 use crate::queue::{Completion, Direction, Queue, Segment};
-use crate::transport::{DeviceType, Transport};
-use area::{RequestArea, SlotIndex};
+use crate::transport::Transport;
+use area::{RequestArea, SlotIndex, Status};
 pub use configuration::{BlkConfig, WithoutFlush};
+pub use opening::Unit;
+pub use scsi::SCSI_QUEUE;
 
 /// The index of the request queue.
 pub const REQUEST_QUEUE: u16 = 0;
 
 /// Maximum length of a chain: header, data, status.
 const SEGMENTS_MAX: u16 = 3;
-
-/// Maximum data size of a request to a disk with large sectors, and how many of them run at once.
-const WIDENED_MAX_BYTES: usize = 64 * 1024;
-const WIDENED_AT_ONCE: usize = 6;
 
 /// Statistics of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -62,19 +65,23 @@ struct InFlight {
     operation: Operation,
     buffer: Option<PacketBuffer>,
     slot: SlotIndex,
+    /// How often it was sent before.
+    attempts: u8,
 }
 
-/// A virtio block device.
+/// A virtio block device, or a unit of a SCSI controller.
 #[derive(Debug)]
 pub struct VirtioBlk<T: Transport> {
     device: Device<T>,
     queue: Queue<InFlight>,
+    queue_index: u16,
     area: RequestArea,
     /// Requests that were completed without the device: at most as many as the ring has descriptors, plus
     /// those that were pending when the device was given up.
     ended: VecDeque<BlockCompletion>,
     /// Only for a disk with large sectors.
     large: Option<Box<LargeSectors>>,
+    bounce: Option<Pool>,
     capacity_sectors: u64,
     request_bytes_max: usize,
     has_flush: bool,
@@ -86,61 +93,6 @@ pub struct VirtioBlk<T: Transport> {
 }
 
 impl<T: Transport> VirtioBlk<T> {
-    /// Starts the disk behind `transport`. `allocate` provides memory of at least the requested size for the
-    /// ring, the headers, and the bounce buffers for large sectors.
-    ///
-    /// # Errors
-    /// If the disk cannot be used; it is reset in that case.
-    pub fn new(
-        transport: T,
-        config: BlkConfig,
-        mut allocate: impl FnMut(usize) -> Option<Region>,
-    ) -> Result<VirtioBlk<T>, InitError> {
-        let mut device = Device::new(transport, DeviceType::Block);
-        device.negotiate(|_| configuration::FEATURES)?;
-        if device.has(configuration::FEATURE_READ_ONLY) {
-            return Err(InitError::ReadOnly);
-        }
-        let has_flush = device.has(configuration::FEATURE_FLUSH);
-        if !has_flush && config.without_flush == WithoutFlush::Refuse {
-            return Err(InitError::NoFlush);
-        }
-        let block_bytes = configuration::block_bytes(&device)?;
-        let block_sectors = (block_bytes / SECTOR_BYTES) as u64;
-        let capacity_sectors =
-            configuration::capacity_sectors(&device)? / block_sectors * block_sectors;
-        let large = match block_bytes {
-            SECTOR_BYTES => None,
-            _ => Some(large_sectors(block_bytes, &mut allocate).ok_or(InitError::NoMemory)?),
-        };
-        let request_bytes_max = configuration::request_bytes_max(&device)?;
-        let queue: Queue<InFlight> =
-            device.set_up_queue(REQUEST_QUEUE, config.queue_size_max, &mut allocate)?;
-        let queue_size = usize::from(queue.size());
-        let requests = queue.size() / SEGMENTS_MAX;
-        if requests == 0 {
-            return Err(InitError::NoQueue(REQUEST_QUEUE));
-        }
-        let region = allocate(RequestArea::bytes(requests))
-            .filter(|region| region.length() >= RequestArea::bytes(requests))
-            .ok_or(InitError::NoMemory)?;
-        device.start();
-        Ok(VirtioBlk {
-            device,
-            queue,
-            area: RequestArea::new(region, requests),
-            ended: VecDeque::with_capacity(queue_size + usize::from(requests)),
-            large,
-            capacity_sectors,
-            request_bytes_max,
-            has_flush,
-            writes: 0,
-            coalesced_writes: config.coalesced_writes,
-            fault: None,
-            statistics: BlkStatistics::default(),
-        })
-    }
-
     /// Whether a flush makes writes durable. If not, the caller has accepted that writes may be lost.
     pub fn has_flush(&self) -> bool {
         self.has_flush
@@ -216,7 +168,7 @@ impl<T: Transport> VirtioBlk<T> {
         }
         if self.fault.is_none() && self.queue.outstanding() > 0 && !self.queue.has_completions() {
             // The first notification may have been missed: see `memory::full_fence`.
-            self.device.kick(REQUEST_QUEUE);
+            self.device.kick(self.queue_index);
         }
         self.fault
     }
@@ -235,6 +187,10 @@ impl<T: Transport> VirtioBlk<T> {
 
     /// Adds a request to the ring, or completes it immediately; the device does not see it before `publish`.
     fn add(&mut self, request: BlockRequest) -> Result<(), BlockRequest> {
+        self.add_again(request, 0)
+    }
+
+    fn add_again(&mut self, request: BlockRequest, attempts: u8) -> Result<(), BlockRequest> {
         let refusal = match self.fault {
             Some(_) => Err(BlockError::Device),
             None => self.check(&request),
@@ -254,17 +210,22 @@ impl<T: Transport> VirtioBlk<T> {
         let status = self.area.status_segment(&slot);
         let BlockRequest { tag, operation, buffer } = request;
         let data = buffer.as_ref().and_then(|buffer| data_segment(operation, buffer));
-        let in_flight = InFlight { tag, operation, buffer, slot };
+        let in_flight = InFlight { tag, operation, buffer, slot, attempts };
         // SAFETY: the data lie in the buffer, which the token owns; header and status lie in the area,
         // whose slot the token holds, and which is leaked if the device may still use it.
         let added = unsafe {
             match data {
+                Some(data)
+                    if self.area.unit.is_some() && data.direction == Direction::DeviceWrites =>
+                {
+                    self.queue.add(&[header, status, data], in_flight)
+                }
                 Some(data) => self.queue.add(&[header, data, status], in_flight),
                 None => self.queue.add(&[header, status], in_flight),
             }
         };
         self.writes += u16::from(added.is_ok() && matches!(operation, Operation::Write { .. }));
-        added.map_err(|InFlight { tag, operation, buffer, slot }| {
+        added.map_err(|InFlight { tag, operation, buffer, slot, .. }| {
             // The device has violated the protocol, which the next `poll` detects.
             self.area.give_back(slot);
             BlockRequest { tag, operation, buffer }
@@ -308,7 +269,7 @@ impl<T: Transport> VirtioBlk<T> {
 
     fn publish(&mut self) {
         if self.queue.publish() {
-            self.device.kick(REQUEST_QUEUE);
+            self.device.kick(self.queue_index);
         }
     }
 
@@ -321,7 +282,7 @@ impl<T: Transport> VirtioBlk<T> {
             return None;
         }
         match self.queue.pop() {
-            Ok(completion) => completion.map(|completion| self.complete(completion)),
+            Ok(completion) => self.complete(completion?).or_else(|| self.next_completion()),
             Err(error) => {
                 self.fail(Fault::Queue(error));
                 self.ended.pop_front()
@@ -329,10 +290,19 @@ impl<T: Transport> VirtioBlk<T> {
         }
     }
 
-    fn complete(&mut self, completion: Completion<InFlight>) -> BlockCompletion {
-        let InFlight { tag, operation, buffer, slot } = completion.token;
-        let mut result = self.area.status(&slot);
+    /// `None` if the request is sent again.
+    fn complete(&mut self, completion: Completion<InFlight>) -> Option<BlockCompletion> {
+        let InFlight { tag, operation, mut buffer, slot, attempts } = completion.token;
+        let status = self.area.status(&slot);
         self.area.give_back(slot);
+        self.writes -= u16::from(matches!(operation, Operation::Write { .. }));
+        if status == Status::Again && attempts < scsi::ATTEMPTS_MAX {
+            let added = self.add_again(BlockRequest { tag, operation, buffer }, attempts + 1);
+            self.publish();
+            buffer = added.err()?.buffer;
+        }
+        let mut result =
+            if let Status::Done(result) = status { result } else { Err(BlockError::Device) };
         match operation {
             Operation::Read { sectors, .. } => {
                 // A device that reports success without filling the buffer is faulty.
@@ -342,13 +312,12 @@ impl<T: Transport> VirtioBlk<T> {
                 self.statistics.sectors_read += result.map_or(0, |()| u64::from(sectors));
             }
             Operation::Write { sectors, .. } => {
-                self.writes -= 1;
                 self.statistics.sectors_written += result.map_or(0, |()| u64::from(sectors));
             }
             Operation::Flush => self.statistics.flushes += u64::from(result.is_ok()),
         }
         self.statistics.errors += u64::from(result.is_err());
-        BlockCompletion { tag, operation, buffer, result }
+        Some(BlockCompletion { tag, operation, buffer, result })
     }
 
     /// Gives up the disk: resets it, and completes all pending requests with an error. If it does not confirm
@@ -402,16 +371,6 @@ impl<T: Transport> Drop for VirtioBlk<T> {
             self.area.release();
         }
     }
-}
-
-fn large_sectors(
-    block_bytes: usize,
-    allocate: impl FnOnce(usize) -> Option<Region>,
-) -> Option<Box<LargeSectors>> {
-    let buffer_bytes = WIDENED_MAX_BYTES + BLOCK_MAX_BYTES;
-    let region = allocate(WIDENED_AT_ONCE * buffer_bytes)?;
-    let bounce = (region.length() >= buffer_bytes).then(|| Pool::new(region, buffer_bytes))?;
-    Some(Box::new(LargeSectors::new(block_bytes, bounce)))
 }
 
 /// Size of this many sectors, if it fits in a segment.

@@ -10,17 +10,16 @@ use platform::buttons::Buttons;
 use platform::clock::Clock;
 use platform::devices::{self, DiscoveryError};
 use platform::entropy::Seed;
-use platform::interrupts::Interrupts;
-use platform::pci;
 use pool::{Pool, Region};
-use virtio::blk::{BlkConfig, WithoutFlush};
+use virtio::blk::BlkConfig;
 use virtio::net::NetConfig;
-use virtio::transport::{DeviceType, MmioTransport, PciDevice, Transport};
+use virtio::transport::{DeviceType, Transport};
 use virtio::{InitError, VirtioBlk, VirtioNet, rng};
 
-use crate::{disks, note};
+use crate::disks::Controller;
+use crate::note;
 
-/// NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
+/// On the cluster's own network, NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
 const MAC_PREFIX: [u8; 2] = [0x02, 0x77];
 const MAC_CLUSTER: u8 = 0;
 const MAC_OUTSIDE: u8 = 1;
@@ -30,6 +29,8 @@ const BATCH_WRITES: u16 = 4;
 
 /// How long the entropy device may take.
 const SEED_WITHIN: Duration = Duration::from_secs(2);
+/// How long a SCSI controller may take to name its disks.
+const SCAN_WITHIN: Duration = Duration::from_secs(30);
 
 /// The devices of a node. All use the same transport: PCI, or MMIO on machines without a PCI bus.
 pub struct Devices<T: Transport> {
@@ -39,18 +40,10 @@ pub struct Devices<T: Transport> {
     pub outside: Option<VirtioNet<T>>,
     /// The disk.
     pub disk: VirtioBlk<T>,
+    /// The sector of the disk that the node knows as 0.
+    pub first_sector: u64,
     /// The requests of the hypervisor to shut down.
     pub buttons: Buttons,
-}
-
-/// The devices, and what was read from them.
-pub struct Found<T: Transport> {
-    /// The devices that stay in use.
-    pub devices: Devices<T>,
-    /// The first sectors of the disk.
-    pub front: Vec<u8>,
-    /// The bits of the entropy device, if there is one.
-    pub seed: Option<Seed>,
 }
 
 /// Why the devices cannot be used.
@@ -61,6 +54,8 @@ pub enum DeviceError {
     Twice(&'static str),
     /// Two disks have data of this node.
     TwoDisks,
+    /// A disk fails to read.
+    Unreadable,
     /// A NIC announces this MTU, which is too small.
     Narrow(&'static str, u16),
     /// A device cannot be used.
@@ -83,6 +78,7 @@ impl fmt::Display for DeviceError {
             DeviceError::Missing(device) => write!(f, "there is no {device}"),
             DeviceError::Unready(error) => write!(f, "{error}"),
             DeviceError::Twice(device) => write!(f, "there are two: {device}"),
+            DeviceError::Unreadable => f.write_str("the disk reported an I/O error"),
             DeviceError::TwoDisks => {
                 f.write_str("two disks have data of this node: detach the older one")
             }
@@ -97,102 +93,96 @@ impl fmt::Display for DeviceError {
                 write!(f, "the {device} cannot be used: {error}")
             }
             DeviceError::Stranger(mac) => {
-                write!(f, "the NIC {mac} is neither 02:77:00:… (cluster) nor 02:77:01:… (clients)")
+                write!(
+                    f,
+                    "the NIC {mac} is neither 02:77:00:… (cluster) nor 02:77:01:… (clients)"
+                )?;
+                f.write_str("; on an ordinary network, set coterie.network")
             }
         }
     }
 }
 
-/// The devices found so far.
+/// The devices found so far. NICs are started later, because that takes the settings, which may be on a disk.
 pub struct Finder<'a, T: Transport> {
     arena: &'a mut Option<Region>,
-    packets: &'a Pool,
-    blocks: &'a Pool,
-    settings: &'a Settings,
-    cluster: Option<VirtioNet<T>>,
-    outside: Option<VirtioNet<T>>,
-    disks: Vec<Result<VirtioBlk<T>, InitError>>,
-    seed: Option<Seed>,
-}
-
-impl Finder<'_, PciDevice> {
-    /// Finds and starts the devices on the PCI bus.
-    ///
-    /// # Errors
-    /// If a required device is missing or cannot be used.
-    #[optimize(size)]
-    pub fn on_pci(
-        mut self,
-        ports: pci::ConfigurationPorts,
-        interrupts: &mut Interrupts,
-    ) -> Result<Found<PciDevice>, DeviceError> {
-        devices::on_pci(ports, interrupts, |kind, device| self.take(kind, device))?;
-        self.complete(interrupts)
-    }
-}
-
-impl Finder<'_, MmioTransport<'static>> {
-    /// Finds and starts the MMIO devices.
-    ///
-    /// # Errors
-    /// If a required device is missing or cannot be used.
-    #[optimize(size)]
-    pub fn on_board(
-        mut self,
-        command_line: &str,
-        interrupts: &mut Interrupts,
-    ) -> Result<Found<MmioTransport<'static>>, DeviceError> {
-        devices::on_board(command_line, interrupts, |kind, device| self.take(kind, device))?;
-        self.complete(interrupts)
-    }
+    /// The NICs.
+    pub nics: Vec<T>,
+    /// The block devices and SCSI controllers.
+    pub disks: Vec<Result<Controller<T>, InitError>>,
+    /// The bits of the entropy device, if there is one.
+    pub seed: Option<Seed>,
 }
 
 impl<'a, T: Transport> Finder<'a, T> {
-    /// Starts without any. The drivers take their rings from `arena`, and their buffers from the pools.
-    pub fn new(
-        arena: &'a mut Option<Region>,
-        packets: &'a Pool,
-        blocks: &'a Pool,
-        settings: &'a Settings,
-    ) -> Self {
-        Finder {
-            arena,
-            packets,
-            blocks,
-            settings,
-            cluster: None,
-            outside: None,
-            disks: Vec::new(),
-            seed: None,
-        }
+    /// Starts without any. The drivers take their rings from `arena`.
+    pub fn new(arena: &'a mut Option<Region>) -> Self {
+        Finder { arena, nics: Vec::new(), disks: Vec::new(), seed: None }
     }
 
-    fn take(&mut self, kind: DeviceType, transport: T) -> Result<(), DeviceError> {
+    /// Takes a device of the machine.
+    ///
+    /// # Errors
+    /// Never: what is wrong with a device matters only if that is needed.
+    #[optimize(size)]
+    pub fn take(&mut self, kind: DeviceType, transport: T) -> Result<(), DeviceError> {
+        let (arena, clock) = (&mut *self.arena, Clock::new());
+        let (allocate, began) = (|bytes| devices::cut(arena, bytes), clock.now());
         match kind {
-            DeviceType::Network => self.take_nic(transport)?,
-            DeviceType::Block => self.take_disk(transport),
-            DeviceType::EntropySource => self.take_seed(transport),
+            DeviceType::Network => self.nics.push(transport),
+            DeviceType::Block | DeviceType::ScsiHost => {
+                let config = BlkConfig { coalesced_writes: BATCH_WRITES, ..BlkConfig::default() };
+                let is_late = &mut || clock.now() > began + SCAN_WITHIN;
+                self.disks.push(VirtioBlk::open(transport, config, allocate, is_late));
+            }
+            DeviceType::EntropySource => match rng::read_seed(transport, allocate, || {
+                clock.now() > began + SEED_WITHIN
+            }) {
+                Ok(bytes) => {
+                    self.seed =
+                        Some(core::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
+                }
+                // The processor may have random numbers.
+                Err(error) => note(&format_args!("virtio-rng is ignored: {error}")),
+            },
             // Other devices are ignored.
             _ => {}
         }
         Ok(())
     }
+}
 
-    fn take_nic(&mut self, transport: T) -> Result<(), DeviceError> {
-        let kind = nic_kind(&transport);
-        let (name, index, queue_size_max, receive_buffers) = match kind {
+/// The NIC of the cluster, and that of the clients if there is one.
+pub type Nics<T> = (VirtioNet<T>, Option<VirtioNet<T>>);
+
+/// Starts the NICs. On a routed network that is the first one, whatever its MAC address is.
+///
+/// # Errors
+/// If one is missing or cannot be used.
+#[optimize(size)]
+pub fn start_nics<T: Transport>(
+    found: Vec<T>,
+    settings: &Settings,
+    packets: &Pool,
+    arena: &mut Option<Region>,
+) -> Result<Nics<T>, DeviceError> {
+    let (mut cluster, mut outside, is_routed) = (None, None, settings.network.is_some());
+    if is_routed && found.len() > 1 {
+        note(&format_args!("using the first NIC of {}", found.len()));
+    }
+    for transport in found.into_iter().take(if is_routed { 1 } else { usize::MAX }) {
+        let size = settings.ring_size;
+        let (name, place, queue_size_max, receive_buffers) = match nic_kind(&transport) {
+            _ if is_routed => ("NIC", &mut cluster, size, cluster_receive_buffers(size)),
             Some(MAC_CLUSTER) => {
-                let size = self.settings.ring_size;
-                ("NIC of the cluster", &mut self.cluster, size, cluster_receive_buffers(size))
+                ("NIC of the cluster", &mut cluster, size, cluster_receive_buffers(size))
             }
-            _ => ("NIC of the clients", &mut self.outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
+            _ => ("NIC of the clients", &mut outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
         };
         let config = NetConfig { queue_size_max, receive_buffers, ..NetConfig::default() };
-        let arena = &mut *self.arena;
-        let nic = VirtioNet::new(transport, config, self.packets.clone(), |bytes| {
-            devices::cut(arena, bytes)
-        })
-        .map_err(|error| DeviceError::Unusable(name, error))?;
+        let nic =
+            VirtioNet::new(transport, config, packets.clone(), |bytes| devices::cut(arena, bytes))
+                .map_err(|error| DeviceError::Unusable(name, error))?;
         note(&format_args!("{name}: {} rings, {}", nic.ring_format(), nic.offloads()));
         match nic.mtu() {
             mtu @ ..Settings::MTU_MIN => return Err(DeviceError::Narrow(name, mtu)),
@@ -200,51 +190,15 @@ impl<'a, T: Transport> Finder<'a, T> {
             _ => {}
         }
         let [first, second, kind, ..] = nic.mac().0;
-        if [first, second] != MAC_PREFIX || kind > MAC_OUTSIDE {
+        if !is_routed && ([first, second] != MAC_PREFIX || kind > MAC_OUTSIDE) {
             return Err(DeviceError::Stranger(nic.mac()));
-        }
-        match index.replace(nic) {
-            None => Ok(()),
-            Some(_) => Err(DeviceError::Twice(name)),
+        } else if place.replace(nic).is_some() {
+            return Err(DeviceError::Twice(name));
         }
     }
-
-    fn take_disk(&mut self, transport: T) {
-        let without_flush = match self.settings.without_flush {
-            true => WithoutFlush::Accept,
-            false => WithoutFlush::Refuse,
-        };
-        let config =
-            BlkConfig { without_flush, coalesced_writes: BATCH_WRITES, ..BlkConfig::default() };
-        let arena = &mut *self.arena;
-        self.disks.push(VirtioBlk::new(transport, config, |bytes| devices::cut(arena, bytes)));
-    }
-
-    fn take_seed(&mut self, transport: T) {
-        let (arena, clock) = (&mut *self.arena, Clock::new());
-        let deadline = clock.now() + SEED_WITHIN;
-        match rng::read_seed(
-            transport,
-            |bytes| devices::cut(arena, bytes),
-            || clock.now() > deadline,
-        ) {
-            Ok(bytes) => {
-                self.seed =
-                    Some(core::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
-            }
-            // The processor may have random numbers.
-            Err(error) => note(&format_args!("virtio-rng is ignored: {error}")),
-        }
-    }
-
-    fn complete(self, interrupts: &Interrupts) -> Result<Found<T>, DeviceError> {
-        let cluster =
-            self.cluster.ok_or(DeviceError::Missing("NIC of the cluster (02:77:00:…)"))?;
-        let (disk, front) = disks::choose(self.disks, self.blocks, self.settings)?;
-        let devices =
-            Devices { cluster, outside: self.outside, disk, buttons: Buttons::enable(interrupts) };
-        Ok(Found { devices, front, seed: self.seed })
-    }
+    let missing =
+        if is_routed { "NIC of the type virtio-net" } else { "NIC of the cluster (02:77:00:…)" };
+    Ok((cluster.ok_or(DeviceError::Missing(missing))?, outside))
 }
 
 /// The byte of the MAC address that identifies the NIC's network, read from the configuration space.

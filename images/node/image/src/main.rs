@@ -6,9 +6,11 @@
 
 extern crate alloc;
 
+mod configuration;
 mod devices;
 mod disks;
 mod moment;
+mod overseer;
 mod run;
 mod terminal;
 
@@ -17,20 +19,21 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{Hardware, Identity, Instruments, Node};
-use node::{Settings, SettingsError, Stop};
+use node::{Hardware, Instruments, Node, Settings, Stop};
+use platform::buttons::Buttons;
 use platform::clock::{self, Clock};
+use platform::entropy::Seed;
 use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
-use platform::serial::Serial;
-use platform::{backtrace, boot, entropy, firmware, memory};
-use pool::{PAGE_BYTES, Pool};
-use store::Kind;
+use platform::screen::Everywhere;
+use platform::{backtrace, boot, entropy, memory, watchdog};
+use pool::{PAGE_BYTES, Pool, Region};
+use virtio::InitError;
 use virtio::transport::Transport;
 
-use block::BlockDevice;
-use devices::{DeviceError, Finder, Found};
+use devices::{DeviceError, Devices, Finder};
+use disks::{Controller, Survey};
 use moment::Moment;
 
 const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
@@ -42,10 +45,6 @@ const BLOCK_BUFFER_BYTES: usize = 64 * 1024;
 /// returned their unused memory, their heap is below this size.
 const SMALL_BLOCK_BUFFERS: usize = 8;
 const SMALL_HEAP_BYTES: usize = 48 << 20;
-
-/// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
-/// such files pass them as the initial RAM disk.
-const KEYS_FILE: &str = "opt/coterie/keys";
 
 const NO_ENTROPY: &str = "there is no source of random numbers: add a virtio-rng device, or choose a type \
                           of processor with RDRAND";
@@ -64,112 +63,128 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     // SAFETY: this function never returns, and there is no other task.
     unsafe { backtrace::enable() };
     platform::instructions::choose();
-    let clock = Clock::new();
-    let settings = boot::command_line()
-        .ok_or(SettingsError::Unreadable)
-        .and_then(Settings::parse)
-        .unwrap_or_else(|error| refuse(Exit::Settings, &error));
+    let line = boot::command_line().unwrap_or_default();
+    let loaded = bootdisk::Start::of(line);
+    if let Some(seconds) = loaded.and_then(|it| it.trial_seconds) {
+        match watchdog::arm(seconds) {
+            true => note(&format_args!("this image is on trial for {seconds} s")),
+            false => {
+                note(&"this image is on trial until the next start: the machine has no alarm clock")
+            }
+        }
+    }
     if let mib @ 1.. = boot::unused_memory_bytes() >> 20 {
         note(&format_args!("{mib} MiB of memory are not used: a node uses at most 64 GiB"));
     }
     let mut arena = memory::take_arena();
-    let mut pool = |buffers: usize, buffer_bytes: usize| {
-        let region = platform::devices::cut(&mut arena, buffers * buffer_bytes);
-        region.map(|region| Pool::new(region, buffer_bytes))
-    };
-    let identity = identity(&settings);
-
-    let is_small = platform::heap::capacity() < SMALL_HEAP_BYTES;
-    let (Some(packets), Some(blocks), Some(volumes)) = (
-        // 512 packet buffers of one page each, and more for longer rings.
-        pool(packet_buffers(settings.ring_size), PAGE_BYTES),
-        pool(if is_small { SMALL_BLOCK_BUFFERS } else { BLOCK_BUFFERS }, BLOCK_BUFFER_BYTES),
-        Hardware::volume_buffers(identity.is_some())
-            .map(|it| Some((it.kind, pool(it.buffers, it.buffer_bytes)?)))
-            .collect::<Option<Vec<_>>>(),
-    ) else {
-        refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more")
-    };
-
     match ConfigurationPorts::take() {
         Some(ports) => {
-            let found = Finder::new(&mut arena, &packets, &blocks, &settings)
-                .on_pci(ports, &mut interrupts);
-            memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks, volumes), identity, clock)
+            let mut finder = Finder::new(&mut arena);
+            let result =
+                platform::devices::on_pci(ports, &mut interrupts, |kind, it| finder.take(kind, it));
+            let Finder { nics, disks, seed, .. } = or_refuse(result.map(|()| finder));
+            start((nics, disks, seed), arena, &interrupts, loaded)
         }
         None => {
-            let line = boot::command_line().unwrap_or_default();
-            let found = Finder::new(&mut arena, &packets, &blocks, &settings)
-                .on_board(line, &mut interrupts);
-            memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks, volumes), identity, clock)
+            let mut finder = Finder::new(&mut arena);
+            let result = platform::devices::on_board(line, &mut interrupts, |kind, it| {
+                finder.take(kind, it)
+            });
+            let Finder { nics, disks, seed, .. } = or_refuse(result.map(|()| finder));
+            start((nics, disks, seed), arena, &interrupts, loaded)
         }
     }
 }
 
-/// The node's keys, if it has and uses some.
-fn identity(settings: &Settings) -> Option<Identity> {
-    if settings.signs == Some(false) {
-        return None;
-    }
-    let mut file = [0; Identity::FILE_MAX_BYTES];
-    let found = match firmware::read_file(KEYS_FILE, &mut file) {
-        Ok(None) => boot::take_initrd(&mut file),
-        found => found,
-    };
-    match found {
-        Ok(Some(length)) => {
-            let taken = Identity::take(settings.id, settings.cluster, &mut file[..length]);
-            Some(taken.unwrap_or_else(|error| refuse(Exit::Settings, &error)))
-        }
-        Ok(None) if settings.signs == Some(true) => refuse(
-            Exit::Settings,
-            &"coterie.services names bft, and the hypervisor gives no keys for it",
-        ),
-        Ok(None) => None,
-        Err(firmware::TooLong) => refuse(Exit::Settings, &"the file with the keys is too long"),
+/// The NICs, the disks and the random bits of a machine.
+type Found<T> = (Vec<T>, Vec<Result<Controller<T>, InitError>>, Option<Seed>);
+
+fn or_refuse<V>(result: Result<V, DeviceError>) -> V {
+    result.unwrap_or_else(|error| refuse(Exit::Device, &error))
+}
+
+/// Takes buffers that devices can access.
+fn pool(arena: &mut Option<Region>, buffers: usize, buffer_bytes: usize) -> Pool {
+    match platform::devices::cut(arena, buffers * buffer_bytes) {
+        Some(region) => Pool::new(region, buffer_bytes),
+        None => refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more"),
     }
 }
 
-/// Creates a node with these devices, and runs it until it stops.
+/// Reads the settings, and starts the devices for them.
 #[optimize(size)]
-fn start<T: Transport>(
-    found: Result<Found<T>, DeviceError>,
-    mut settings: Settings,
-    (packets, blocks, volumes): (Pool, Pool, Vec<(Kind, Pool)>),
-    identity: Option<Identity>,
-    clock: Clock,
-) -> ! {
-    let Found { mut devices, front, seed } =
-        found.unwrap_or_else(|error| refuse(Exit::Device, &error));
+fn equip<T: Transport>(
+    (nics, disks, seed): Found<T>,
+    mut arena: Option<Region>,
+    interrupts: &Interrupts,
+    loaded: Option<bootdisk::Start>,
+) -> (Settings, Hardware, Devices<T>, u64) {
+    let is_small = platform::heap::capacity() < SMALL_HEAP_BYTES;
+    let blocks = pool(
+        &mut arena,
+        if is_small { SMALL_BLOCK_BUFFERS } else { BLOCK_BUFFERS },
+        BLOCK_BUFFER_BYTES,
+    );
+    let mut survey =
+        Survey::of(disks, &blocks, &mut |bytes| platform::devices::cut(&mut arena, bytes));
+    let mut settings = configuration::settings(&survey.user_data);
+    let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
+    // 512 packet buffers of one page each, and more for longer rings.
+    let packets = pool(&mut arena, packet_buffers(settings.ring_size), PAGE_BYTES);
+    let volumes = Hardware::volume_buffers(identity.is_some());
+    let volumes: Vec<_> =
+        volumes.map(|it| (it.kind, pool(&mut arena, it.buffers, it.buffer_bytes))).collect();
+    let (cluster, outside) = or_refuse(devices::start_nics(nics, &settings, &packets, &mut arena));
+    let mut disk = or_refuse(survey.choose(&settings));
+    memory::give_rest_to_heap(arena);
     let [seed, high, low, _] =
         entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
-    settings.mtu = settings.mtu.min(devices.cluster.mtu());
-    settings.outside_mtu =
-        devices.outside.iter().map(|nic| nic.mtu()).fold(settings.outside_mtu, u16::min);
+    settings.mtu = settings.mtu.min(cluster.mtu());
     settings.wall_ms = settings.wall_ms.max(clock::unix_seconds().unwrap_or(0) * 1_000);
-    let raft = settings.consensus();
-    let all_sectors = devices.disk.capacity_sectors();
-
     let hardware = Hardware {
         identity,
         packets,
         blocks,
         memory_bytes: platform::heap::capacity(),
         volumes: Vec::new(),
-        disk_sectors: all_sectors,
-        has_continuous_clock: clock.is_continuous(),
+        disk_sectors: disk.sectors,
+        boot: None,
+        mac: cluster.mac().0,
+        outside_mtu: outside.iter().map(|nic| nic.mtu()).fold(Settings::MTU_MAX, u16::min),
+        has_continuous_clock: Clock::new().is_continuous(),
         entropy: u128::from(high) << 64 | u128::from(low),
         instruments: Some(INSTRUMENTS),
     };
-    let hardware = hardware.with_volumes(&front, &volumes);
+    let mut hardware = hardware.with_volumes(&disk.front, &volumes);
+    let partitions = &mut hardware.volumes.iter().map(|volume| volume.partition);
+    hardware.boot = disk.prepare(partitions, &settings, &hardware.blocks, loaded);
+    // New formats would keep the node from going back to the other image.
+    settings.holds_formats |= hardware.boot.as_ref().is_some_and(|it| it.record.newest.is_some());
+    let buttons = Buttons::enable(interrupts);
+    (
+        settings,
+        hardware,
+        Devices { cluster, outside, disk: disk.driver, first_sector: disk.first, buttons },
+        seed,
+    )
+}
+
+/// Creates a node with these devices, and runs it until it stops.
+#[optimize(size)]
+fn start<T: Transport>(
+    found: Found<T>,
+    arena: Option<Region>,
+    interrupts: &Interrupts,
+    loaded: Option<bootdisk::Start>,
+) -> ! {
+    let (settings, hardware, mut devices, seed) = equip(found, arena, interrupts, loaded);
+    let (raft, clock) = (settings.consensus(), Clock::new());
     let moment = Moment::new(clock, raft.lease_reads);
     let node = Node::new(settings, raft, hardware, seed, clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a
     // fortieth of the image.
     let stop = match node.map(ManuallyDrop::new) {
-        Ok(node) => run::run(node, &mut devices, clock, moment),
+        Ok(node) => run::run(node, &mut devices, clock, moment, overseer::Overseer::new(loaded)),
         Err(stop) => stop,
     };
     if let Stop::Disk(reason) | Stop::Device(reason) | Stop::Settings(reason) = &stop {
@@ -189,7 +204,7 @@ fn start<T: Transport>(
 /// Prints a line, before the node has its log or after it has stopped.
 fn note(text: &dyn Display) {
     // Errors on the serial port are ignored: there is no other way to report them.
-    let _ = writeln!(Serial::new(), "coterie: {text}");
+    let _ = writeln!(Everywhere, "coterie: {text}");
 }
 
 /// Prints why the node cannot run, in one line, and stops the machine.

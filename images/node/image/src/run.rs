@@ -19,6 +19,7 @@ use virtio::transport::Transport;
 
 use crate::devices::Devices;
 use crate::moment::Moment;
+use crate::overseer::Overseer;
 use crate::terminal::Terminal;
 
 /// Maximum number of frames received from a NIC per iteration.
@@ -45,6 +46,8 @@ struct Waiting {
     cluster: VecDeque<Frame>,
     outside: VecDeque<Frame>,
     disk: VecDeque<BlockRequest>,
+    /// What is added to the sectors of requests.
+    first_sector: u64,
 }
 
 /// Runs the node until it stops.
@@ -54,11 +57,12 @@ pub fn run<T: Transport>(
     devices: &mut Devices<T>,
     clock: Clock,
     mut moment: Moment,
+    mut overseer: Overseer,
 ) -> Stop {
     memory::enlarge_translations();
     let mut idle = Idle::new(clock);
     let mut terminal = Terminal::default();
-    let mut waiting = Waiting::default();
+    let mut waiting = Waiting { first_sector: devices.first_sector, ..Waiting::default() };
     let mut check_at = clock.now() + CHECK_EVERY;
     let mut wall_at = clock.now();
     let mut changes = interrupts::changes();
@@ -104,6 +108,7 @@ pub fn run<T: Transport>(
                     now,
                 );
             }
+            overseer.look(&node);
             tell_of_machine(&mut node);
             tell_of_nics(&mut node, devices, now);
             if turns > BUSY_ITERATIONS {
@@ -181,7 +186,8 @@ fn take_input<T: Transport>(
     if let Some(outside) = &mut devices.outside {
         frames += receive(node, Nic::Outside, outside);
     }
-    while let Some(completion) = devices.disk.poll() {
+    while let Some(mut completion) = devices.disk.poll() {
+        completion.operation = completion.operation.shifted(devices.first_sector.wrapping_neg());
         node.handle_completion(completion, moment.now);
     }
     let typed = terminal.receive(node);
@@ -211,7 +217,10 @@ fn take_output(
         match output? {
             Output::Transmit(Nic::Cluster, frame) => waiting.cluster.push_back(frame),
             Output::Transmit(Nic::Outside, frame) => waiting.outside.push_back(frame),
-            Output::Disk(request) => waiting.disk.push_back(request),
+            Output::Disk(mut request) => {
+                request.operation = request.operation.shifted(waiting.first_sector);
+                waiting.disk.push_back(request);
+            }
             Output::Console(bytes) => terminal.queue(&bytes),
             // Only the simulator makes such requests.
             Output::Answer(..) => {}

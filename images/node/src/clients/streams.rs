@@ -48,7 +48,7 @@ impl Clients {
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
         }
         self.admit_outgoing(self.shares.opened_by(service))?;
-        let nic = nic_for(to.ip());
+        let nic = nic_for(to.ip(), self.is_routed);
         let stack = stack_mut(&mut self.stacks, nic).ok_or(ConnectError::Unreachable)?;
         let id = stack.connect(to)?;
         let opening = Some(ticket(StreamId(nic, id)));
@@ -59,7 +59,8 @@ impl Clients {
     }
 
     pub(crate) fn send_datagram(&mut self, datagram: Datagram, now: Instant) {
-        if let Some(stack) = stack_mut(&mut self.stacks, nic_for((*datagram.peer.ip()).into())) {
+        let nic = nic_for((*datagram.peer.ip()).into(), self.is_routed);
+        if let Some(stack) = stack_mut(&mut self.stacks, nic) {
             stack.send_datagram(datagram, now);
         }
     }
@@ -106,8 +107,14 @@ impl Clients {
         Stream::new(id, Carrier::Tcp(stack.expect("the NIC of a connection exists")))
     }
 
-    /// Lets services handle the news of their connections. Returns whether there was any in TCP.
-    pub(crate) fn serve_streams(&mut self, services: &mut Services, now: Instant) -> bool {
+    /// Lets services handle the news of their connections. Returns whether there was any in TCP. `peek` sees
+    /// each datagram first.
+    pub(crate) fn serve_streams(
+        &mut self,
+        services: &mut Services,
+        peek: &mut dyn FnMut(&Datagram),
+        now: Instant,
+    ) -> bool {
         let has_news = !self.stream_news.is_empty();
         for ((nic, id), service, news) in core::mem::take(&mut self.stream_news) {
             tell(services, service, self.stream(StreamId(nic, id)), news, now);
@@ -117,25 +124,26 @@ impl Clients {
         }
         for (nic, stack) in &mut self.stacks {
             while let Some(datagram) = stack.poll_datagram() {
-                deliver(services, *nic, datagram, now);
+                // A sender with an address of the other network is forged.
+                if *nic == nic_for((*datagram.peer.ip()).into(), self.is_routed) {
+                    peek(&datagram);
+                    deliver(services, datagram, now);
+                }
             }
         }
         has_news
     }
 }
 
-fn nic_for(peer: IpAddr) -> Nic {
-    if is_on_cluster(peer) { Nic::Cluster } else { Nic::Outside }
+fn nic_for(peer: IpAddr, is_routed: bool) -> Nic {
+    if is_routed || is_on_cluster(peer) { Nic::Cluster } else { Nic::Outside }
 }
 
 #[cold]
-fn deliver(services: &mut Services, nic: Nic, datagram: Datagram, now: Instant) {
+fn deliver(services: &mut Services, datagram: Datagram, now: Instant) {
     let is_bound =
         |it: &&&Definition| it.udp_ports.iter().any(|ports| ports.contains(&datagram.port));
-    // A sender with an address of the other network is forged.
-    if nic == nic_for((*datagram.peer.ip()).into())
-        && let Some(service) = SERVICES.iter().find(is_bound)
-    {
+    if let Some(service) = SERVICES.iter().find(is_bound) {
         services.notify(service.messages, Event::Datagram(datagram), now);
     }
 }

@@ -54,7 +54,7 @@ impl Node {
         self.respond(id, response, now);
     }
 
-    fn disconnect(&mut self, is_disconnected: bool, now: Instant) {
+    pub(super) fn disconnect(&mut self, is_disconnected: bool, now: Instant) {
         if self.replica.set_disconnected(is_disconnected) {
             let (level, text) = match is_disconnected {
                 true => (Level::Warn, "disconnected: dropping all traffic with other nodes"),

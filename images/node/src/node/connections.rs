@@ -51,7 +51,10 @@ impl Node {
         self.tell_stacks_of_room();
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = self.clients.work(kv, now);
-        let has_told_services = self.clients.serve_streams(&mut self.services, now);
+        let peek = &mut |datagram: &_| {
+            self.routed.iter_mut().for_each(|it| it.handle_datagram(datagram, now))
+        };
+        let has_told_services = self.clients.serve_streams(&mut self.services, peek, now);
         // Services are about to use the same connections.
         if !(has_told_services && pass == Pass::First) {
             self.clients.flush(now);

@@ -142,6 +142,7 @@ impl Node {
                 self.services.broadcast(&|| Event::Peers(&nodes), now);
                 self.clients.set_peers(&Vec::from_iter(nodes));
                 self.tell_roster();
+                self.routed.iter_mut().for_each(|it| it.hurry(now));
             }
             LogOutput::Message { from, content } => {
                 if let Some(kv) = self.state.serving_mut() {

@@ -35,8 +35,10 @@ impl Node {
     /// The next output that needs no further work. A caller that cuts an iteration short takes these first: a
     /// leader's appends would otherwise wait until it has read the answers to the heartbeats before them.
     pub fn next_output(&mut self, now: Instant) -> Option<Output> {
-        if let Some(output) = self.outputs.pop_front() {
-            return Some(output);
+        while let Some(output) = self.outputs.pop_front() {
+            if !matches!(&output, Output::Disk(request) if !self.disk.admits(request)) {
+                return Some(output);
+            }
         }
         let (nic, frame) = self.traffic.poll_transmit(now)?;
         if let Some((peer, since)) = self.traffic.take_delay() {
@@ -78,6 +80,9 @@ impl Node {
         self.probe.get().begin_iteration(now);
         self.keep_time(now);
         self.serve_clients(Pass::First, now);
+        if self.routed.is_some() {
+            self.follow_network(now);
+        }
         self.advance_snapshot(now);
         self.advance_state(now);
         self.hand_over_if_leaving(now);

@@ -38,7 +38,8 @@ impl Node {
     /// Fetches outgoing frames from the links, as many as the queues accept.
     pub(super) fn fetch_from_links(&mut self, now: Instant) {
         let replica = &mut self.replica;
-        self.traffic.fetch_from_links(|has_room| replica.poll_transmit(has_room, now), now);
+        let next = |has_room| replica.poll_transmit(has_room, now);
+        self.traffic.fetch_from_links(next, self.routed.as_mut().map(|it| &mut it.routes), now);
     }
 
     /// Tells the network stacks how many frames they may produce.

@@ -73,6 +73,8 @@ impl Node {
             Effect::Disk(request) => {
                 self.outputs.push_back(Output::Disk(Services::mark(service, request)))
             }
+            Effect::SeizeDisk(ticket) => self.seize_disk(service, ticket, now),
+            Effect::EndTrial => self.is_confirmed = true,
             Effect::Stream(action) => {
                 match action {
                     StreamAction::Connect(ticket, to) => self.connect_for(service, ticket, to, now),

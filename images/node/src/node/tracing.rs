@@ -52,6 +52,7 @@ impl Node {
             );
         }
         if let Some(request) = telemetry.poll_time_request()
+            && self.routed.is_none()
             && let Some(mut frame) = self.about.packets.allocate_frame()
         {
             frame.append(request.len()).copy_from_slice(&request);

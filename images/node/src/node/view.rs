@@ -31,6 +31,7 @@ impl Node {
             settings: &about.settings,
             raft: member.map(|member| &member.raft),
             links: member.map(|member| &member.links),
+            routes: self.routed.as_ref().map(|it| &it.routes),
             members: member.map(|member| &member.members),
             admission: member.map(|member| &member.admission),
             kv: state.serving().map(|kv| kv.status()),

@@ -30,7 +30,7 @@ pub(crate) fn report(request: &Request, view: &View<'_>) -> Response {
             let status = views::status(raft, members, links, view);
             Report::Record(status.with("clock_skew", clocks::describe(view.skews)))
         }
-        "nodes" => Report::Listing(views::nodes(raft, links, view.now)),
+        "nodes" => Report::Listing(views::nodes(raft, links, view.routes, view.now)),
         "elections" => Report::Listing(views::elections(raft)),
         "replication" if raft.leader() != Some(view.settings.id) => {
             let text = "only the leader knows this; 'raft status' shows which node that is";

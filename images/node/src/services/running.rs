@@ -211,6 +211,11 @@ impl Services {
         }
     }
 
+    /// Whether a disk request has the mark of this service.
+    pub(crate) fn is_marked(service: &Definition, request: &BlockRequest) -> bool {
+        (request.tag >> TAG_SHIFT) as u8 == service.messages.code()
+    }
+
     /// Passes a disk completion to the service whose mark it has; returns it if it has none.
     pub(crate) fn handle_completion(
         &mut self,

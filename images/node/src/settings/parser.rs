@@ -1,4 +1,4 @@
-//! Parses the kernel command line.
+//! Parses the kernel command line, and user data.
 
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
@@ -6,7 +6,8 @@ use core::num::NonZeroU64;
 use core::str::FromStr;
 
 use base::notation::Unit;
-use base::{ClusterId, Duration, NodeId, limits};
+use base::{ClusterId, Duration, Host, NodeId, limits};
+use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
 use replica::admission::ADMISSION_TIMEOUT;
@@ -14,7 +15,7 @@ use service::Offer;
 use telemetry::{Collector, Sampling, Tracing};
 use trace::otlp::{Compression, Encoding};
 
-use super::{Access, DNS_PORT, Outside, Reads, Settings, SettingsError, Urls, names};
+use super::{Access, DNS_PORT, Network, Outside, Reads, Settings, SettingsError, Urls, names};
 use crate::services::SERVICES;
 
 /// The address that QEMU's user network assigns to its guest.
@@ -25,7 +26,15 @@ pub(super) const OUTSIDE_DEFAULT: Outside =
 const NAME: &str = "a name of lower-case letters, digits and hyphens";
 const NODE: &str = "a node number from 1 to 254";
 const RESOLVERS: &str = "up to three of A.B.C.D[:PORT], separated by commas";
-const PEERS: &str = "different node numbers from 1 to 254, separated by commas";
+const PEERS: &str = "different node numbers from 1 to 254, separated by commas, each perhaps with @ and an \
+    IPv4 address or a DNS name";
+const MEMBERS: &str =
+    "a node number from 1 to 254, or a list of NUMBER@ADDRESS, separated by commas";
+/// The longest value of an unknown setting that an error quotes.
+const SHOWN_MAX_BYTES: usize = 40;
+
+/// Nodes in ascending order, each perhaps with its host.
+type Nodes = Vec<(NodeId, Option<Host>)>;
 
 impl Settings {
     /// Parses a kernel command line.
@@ -33,20 +42,33 @@ impl Settings {
     /// # Errors
     /// The first word that is wrong, or else what is missing or contradictory.
     pub fn parse(command_line: &str) -> Result<Settings, SettingsError> {
-        let (mut found, mut seen) = (Found::default(), Vec::new());
-        let mut settings = Settings::defaults();
-        for word in command_line.split_ascii_whitespace().filter(|word| names::is_meant(word)) {
-            let pair = word.split_once('=');
-            let Some((key, value)) = pair.filter(|(key, _)| names::is_known(key)) else {
-                return Err(SettingsError::Unknown(word.into()));
-            };
-            found
-                .take(&mut settings, key, value)
-                .map_err(|expected| SettingsError::Bad(word.into(), expected))?;
-            if seen.contains(&key) {
-                return Err(SettingsError::Twice(key.into()));
+        Settings::parse_layers(&[command_line])
+    }
+
+    /// The same for several sources. A setting in a later one replaces that of an earlier one.
+    ///
+    /// # Errors
+    /// The first word that is wrong, or else what is missing or contradictory.
+    pub fn parse_layers(layers: &[&str]) -> Result<Settings, SettingsError> {
+        let (mut found, mut settings) = (Found::default(), Settings::defaults());
+        for layer in layers {
+            let mut seen = Vec::new();
+            for word in layer.split_ascii_whitespace().filter(|word| names::is_meant(word)) {
+                let pair = word.split_once('=');
+                let Some((key, value)) = pair.filter(|(key, _)| names::is_known(key)) else {
+                    // It may be a mistyped `coterie.keys`.
+                    let short =
+                        pair.filter(|(_, value)| value.len() > SHOWN_MAX_BYTES).map(|(key, _)| key);
+                    return Err(SettingsError::Unknown(short.unwrap_or(word).into()));
+                };
+                found
+                    .take(&mut settings, key, value)
+                    .map_err(|expected| SettingsError::Bad(word.into(), expected))?;
+                if seen.contains(&key) {
+                    return Err(SettingsError::Twice(key.into()));
+                }
+                seen.push(key);
             }
-            seen.push(key);
         }
         found.complete(settings)
     }
@@ -67,7 +89,7 @@ impl Settings {
             path: None,
             ring_size: limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
-            outside_mtu: Settings::MTU_MAX,
+            network: None,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
             admission_timeout: ADMISSION_TIMEOUT,
             holds_formats: false,
@@ -102,6 +124,10 @@ impl Settings {
             }
             "coterie.outside" => {
                 self.outside = parse_outside(value).ok_or("none or A.B.C.D/PREFIX[,GATEWAY]")?
+            }
+            // The image has acted on it already.
+            "coterie.boot" => {
+                _ = bootdisk::Start::parse(value).ok_or("what the boot loader passes")?
             }
             "coterie.dns" => self.resolvers = parse_resolvers(value).ok_or(RESOLVERS)?,
             "coterie.path" => {
@@ -158,8 +184,9 @@ impl Settings {
 struct Found {
     id: Option<NodeId>,
     cluster: Option<ClusterId>,
-    peers: Option<Vec<NodeId>>,
-    join: Option<NodeId>,
+    peers: Option<Nodes>,
+    join: Option<Nodes>,
+    attachment: Option<Option<Attachment>>,
     labels: service::Labels,
 }
 
@@ -170,27 +197,55 @@ impl Found {
             "coterie.cluster" => {
                 self.cluster = Some(parse_cluster(value).ok_or("up to 16 hexadecimal digits")?)
             }
-            "coterie.peers" => self.peers = Some(parse_peers(value).ok_or(PEERS)?),
-            "coterie.join" => self.join = Some(parse(value, NODE)?),
+            "coterie.peers" => self.peers = Some(parse_nodes(value).ok_or(PEERS)?),
+            "coterie.join" => {
+                let is_valid =
+                    |nodes: &Nodes| nodes.len() == 1 || nodes.iter().all(|it| it.1.is_some());
+                self.join = Some(parse_nodes(value).filter(is_valid).ok_or(MEMBERS)?)
+            }
+            "coterie.network" if value == "dhcp" => self.attachment = Some(None),
+            "coterie.network" => {
+                self.attachment =
+                    Some(Some(Attachment::parse(value).ok_or("dhcp or A.B.C.D/PREFIX[,GATEWAY]")?))
+            }
             "coterie.labels" => self.labels = Offer::parse_labels(value).ok_or(Offer::LABELS)?,
             _ => others.set(key, value)?,
         }
         Ok(())
     }
 
-    fn complete(self, others: Settings) -> Result<Settings, SettingsError> {
+    fn complete(self, mut others: Settings) -> Result<Settings, SettingsError> {
         let id = self.id.ok_or(SettingsError::Missing("coterie.id"))?;
         let cluster = self.cluster.ok_or(SettingsError::Missing("coterie.cluster"))?;
-        let beginning = match (self.peers, self.join) {
+        let (beginning, nodes) = match (self.peers, self.join) {
             (Some(peers), None) if peers.len() > limits::CLUSTER_NODES_MAX => {
                 return Err(SettingsError::TooManyPeers(peers.len()));
             }
-            (Some(peers), None) if !peers.contains(&id) => return Err(SettingsError::NotAPeer(id)),
-            (Some(peers), None) => Beginning::Founds(peers),
-            (None, Some(member)) if member == id => return Err(SettingsError::JoinsItself(id)),
-            (None, Some(member)) => Beginning::Joins(member),
+            (Some(peers), None) if peers.iter().all(|it| it.0 != id) => {
+                return Err(SettingsError::NotAPeer(id));
+            }
+            (Some(peers), None) => {
+                (Beginning::Founds(peers.iter().map(|it| it.0).collect()), peers)
+            }
+            (None, Some(members)) => {
+                let first =
+                    members.iter().find(|it| it.0 != id).ok_or(SettingsError::JoinsItself(id))?;
+                (Beginning::Joins(first.0), members)
+            }
             (Some(_), Some(_)) | (None, None) => return Err(SettingsError::NoBeginning),
         };
+        let hosts: Vec<_> =
+            nodes.iter().filter_map(|(id, host)| Some((*id, host.clone()?))).collect();
+        if self.attachment.is_some() || !hosts.is_empty() {
+            if let Some((other, _)) =
+                nodes.iter().find(|(other, host)| *other != id && host.is_none())
+            {
+                return Err(SettingsError::NoHost(*other));
+            } else if others.outside.take().is_some_and(|it| it != OUTSIDE_DEFAULT) {
+                return Err(SettingsError::TwoNetworks);
+            }
+            others.network = Some(Network { attachment: self.attachment.flatten(), hosts });
+        }
         if others.access.is_closed && others.access.token.is_none() {
             return Err(SettingsError::Missing("coterie.token_sha256"));
         }
@@ -216,13 +271,17 @@ fn parse_cluster(value: &str) -> Option<ClusterId> {
     is_hex.then(|| u64::from_str_radix(value, 16).ok().map(ClusterId)).flatten()
 }
 
-fn parse_peers(value: &str) -> Option<Vec<NodeId>> {
-    let mut peers =
-        value.split(',').map(|number| number.parse().ok()).collect::<Option<Vec<NodeId>>>()?;
-    let count = peers.len();
-    peers.sort_unstable();
-    peers.dedup();
-    (peers.len() == count).then_some(peers)
+fn parse_nodes(value: &str) -> Option<Nodes> {
+    let mut nodes = Nodes::new();
+    for word in value.split(',') {
+        let node = match word.split_once('@') {
+            Some((number, host)) => (number.parse().ok()?, Some(Host::parse(host)?)),
+            None => (word.parse().ok()?, None),
+        };
+        let place = nodes.binary_search_by_key(&node.0, |(id, _)| *id).err()?;
+        nodes.insert(place, node);
+    }
+    Some(nodes)
 }
 
 fn parse_resolvers(value: &str) -> Option<Vec<SocketAddrV4>> {
@@ -239,15 +298,10 @@ fn parse_outside(value: &str) -> Option<Option<Outside>> {
     if value == "none" {
         return Some(None);
     }
-    let (network, gateway) = match value.split_once(',') {
-        Some((network, gateway)) => (network, Some(parse_address(gateway)?)),
-        None => (value, None),
-    };
-    let (address, prefix) = network.split_once('/')?;
-    let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32)?;
-    Some(Some(Outside { address: parse_address(address)?, prefix, gateway }))
-}
-
-fn parse_address(value: &str) -> Option<[u8; 4]> {
-    value.parse::<core::net::Ipv4Addr>().ok().map(|address| address.octets())
+    let Attachment { address, prefix, gateway } = Attachment::parse(value)?;
+    Some(Some(Outside {
+        address: address.octets(),
+        prefix,
+        gateway: gateway.map(|it| it.octets()),
+    }))
 }

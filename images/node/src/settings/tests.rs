@@ -173,3 +173,41 @@ fn resources_and_labels_for_containers() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn addresses_of_nodes_make_a_routed_network() {
+    let of = |words: &str| Settings::parse(&format!("coterie.id=2 coterie.cluster=1 {words}"));
+    let founder = of("coterie.peers=2,1@DB.example,3@192.0.2.3").unwrap();
+    let hosts =
+        founder.network.as_ref().unwrap().hosts.iter().map(|(id, host)| format!("{id}@{host}"));
+    assert_eq!(Vec::from_iter(hosts), ["1@db.example", "3@192.0.2.3"]);
+    assert_eq!((founder.founders().len(), founder.outside), (3, None));
+    let joiner =
+        of("coterie.join=2@own,3@other coterie.network=192.0.2.2/32,198.51.100.1").unwrap();
+    assert_eq!(joiner.beginning, Beginning::Joins(NodeId::new(3).unwrap()));
+    assert_eq!(
+        joiner.network.unwrap().attachment.unwrap().to_string(),
+        "192.0.2.2/32,198.51.100.1"
+    );
+    for (words, error) in [
+        ("coterie.peers=1,2 coterie.network=dhcp", "node 1 has no address"),
+        ("coterie.peers=1@a,2 coterie.outside=192.0.2.2/24", "has one NIC"),
+        ("coterie.peers=1@192.0.2,2", "a DNS name"),
+        ("coterie.join=2@own", "names this node"),
+        ("coterie.join=1,3", "NUMBER@ADDRESS"),
+        ("coterie.peers=2 coterie.network=192.0.2.2/24,224.0.0.1", "dhcp or"),
+    ] {
+        assert!(of(words).unwrap_err().to_string().contains(error), "{words}");
+    }
+}
+
+#[test]
+fn later_sources_win_and_secrets_are_not_quoted() {
+    let settings =
+        Settings::parse_layers(&["coterie.format=yes coterie.mtu=1300", GOOD, "coterie.format=no"]);
+    assert_eq!(settings.map(|it| (it.may_format, it.mtu)), Ok((false, 1_300)));
+    assert_eq!(
+        error_of(&format!("coterie.key={}", "A".repeat(88))),
+        "unknown setting 'coterie.key'"
+    );
+}

@@ -13,6 +13,7 @@ pub(crate) mod views;
 use base::{Duration, Instant, NodeId};
 use net::addresses::{cluster_mac, node_of_mac, outside_mac};
 use net::links::Urgency;
+use net::routes::Routes;
 use netio::{Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket, NicOffloads};
 use pool::Frame;
 use service::Nic;
@@ -91,6 +92,11 @@ impl Traffic {
         }
     }
 
+    /// The only NIC, on a routed network, has this MAC address.
+    pub(crate) fn set_mac(&mut self, mac: [u8; 6]) {
+        self.cluster.mac = mac;
+    }
+
     /// Handles a received frame. Returns `None` if it is addressed to another machine: the switch floods
     /// frames whose destination it has not learned yet.
     pub(crate) fn receive(&mut self, nic: Nic, frame: Frame, now: Instant) -> Option<Frame> {
@@ -116,13 +122,20 @@ impl Traffic {
     pub(crate) fn fetch_from_links(
         &mut self,
         mut next: impl FnMut(bool) -> Option<(Urgency, Frame)>,
+        mut routes: Option<&mut Routes>,
         now: Instant,
     ) {
         while self.room(Nic::Cluster, Origin::Urgent) > 0 {
             let has_room_for_bulk = self.room(Nic::Cluster, Origin::Bulk) > 0;
             let Some((urgency, frame)) = next(has_room_for_bulk) else { break };
-            let flow = FlowKey::of_frame(&frame);
-            self.send(Nic::Cluster, plan::class_of_link(urgency), flow, frame, now);
+            let mut send = |frame: Frame| {
+                let flow = FlowKey::of_frame(&frame);
+                self.send(Nic::Cluster, plan::class_of_link(urgency), flow, frame, now);
+            };
+            match &mut routes {
+                Some(routes) => routes.route(frame, now, &mut send),
+                None => send(frame),
+            }
         }
     }
 

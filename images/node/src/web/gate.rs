@@ -9,12 +9,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
-use base::NodeId;
+use base::{Host, NodeId};
 use crypto::Digest;
 use net::http::{Request, Response};
 
 use super::{Audience, audience};
-use crate::settings::Access;
+use crate::settings::{Access, Urls};
 
 /// Keeps a browser from running a response, or including it in another page.
 const INERT: &str = "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n\
@@ -42,11 +42,13 @@ pub(crate) struct Gate {
     own: NodeId,
     /// The nodes of the cluster and their URLs, in ascending order.
     nodes: Vec<(NodeId, String)>,
+    /// On a routed network, where the URLs follow the addresses: the DNS names of nodes.
+    names: Option<Vec<String>>,
 }
 
 impl Gate {
     pub(crate) fn new(own: NodeId, access: Access) -> Gate {
-        let mut gate = Gate { access, own, nodes: Vec::new() };
+        let mut gate = Gate { access, own, nodes: Vec::new(), names: None };
         gate.set_peers(&[]);
         gate
     }
@@ -54,10 +56,31 @@ impl Gate {
     /// Sets the other nodes, in ascending order. Only their pages are trusted: the URL of a number that is
     /// not in use may belong to another program.
     pub(crate) fn set_peers(&mut self, peers: &[NodeId]) {
+        if self.names.is_some() {
+            return;
+        }
         let (lower, higher) = peers.split_at(peers.partition_point(|peer| *peer < self.own));
         let all =
             lower.iter().chain([&self.own]).chain(higher.iter().filter(|it| **it != self.own));
         self.nodes = all.map(|node| (*node, self.access.urls.of(*node))).collect();
+    }
+
+    /// Sets the nodes of a routed network, unless `coterie.urls` says where they are.
+    pub(crate) fn set_urls(
+        &mut self,
+        urls: Vec<(NodeId, String)>,
+        hosts: &mut dyn Iterator<Item = &(NodeId, Host)>,
+    ) {
+        if self.access.urls == Urls::default() {
+            let of_members = hosts.filter(|(id, _)| urls.iter().any(|(member, _)| member == id));
+            self.names =
+                Some(of_members.filter_map(|(_, host)| host.name().map(String::from)).collect());
+            self.nodes = urls;
+        }
+    }
+
+    fn is_name_of_node(&self, authority: &str) -> bool {
+        self.names.iter().flatten().any(|name| name == authority)
     }
 
     pub(crate) fn nodes(&self) -> &[(NodeId, String)] {
@@ -129,6 +152,7 @@ impl Gate {
     fn is_of_node(&self, origin: &str) -> bool {
         let by_address = origin.replacen("://localhost:", "://127.0.0.1:", 1);
         self.nodes.iter().any(|(_, url)| url == origin || *url == by_address)
+            || authority(origin).is_some_and(|it| self.is_name_of_node(it))
     }
 
     /// Whether no stranger controls the name in `Host`. The owner of another name can point it at this node
@@ -138,6 +162,7 @@ impl Gate {
         let name = host.split(':').next().unwrap_or_default();
         name == "localhost"
             || name.starts_with('[')
+            || self.is_name_of_node(name)
             || name.parse::<Ipv4Addr>().is_ok()
             || self.nodes.iter().any(|(_, url)| authority(url) == Some(&host))
     }

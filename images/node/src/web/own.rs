@@ -30,6 +30,7 @@ pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
         .with("node", view.settings.id.get())
         .with("cluster", Value::text(view.settings.cluster))
         .with("http", if access.is_closed { "token" } else { "open" })
+        .with("is_routed", view.routes.is_some())
         .with("may_write", has_token)
         .with("has_token", access.token.is_some())
         .with("nodes", nodes);
@@ -62,7 +63,8 @@ pub(super) fn events(request: &Request, has_token: bool) -> Answer {
                 "a stream watches at most {WATCHED_MAX} paths of at most {TARGET_MAX_BYTES} bytes"
             ));
         }
-        let watched = Request::get(&target).filter(|it| it.path.starts_with("/v1/"));
+        let watched = Request::get(&target)
+            .filter(|it| it.path.starts_with("/v1/") && !it.path.starts_with(super::MACHINE));
         let has_token = match watched.as_ref().map(find) {
             Some(Ok(Handler::Own(_, Own::Console))) => has_token,
             Some(Ok(Handler::Service(..) | Handler::Own(_, Own::Page(_)))) => false,

@@ -10,6 +10,11 @@ pub(super) const HELLO_INTERVAL: Duration = Duration::from_millis(100);
 /// … up to this.
 const HELLO_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
+/// For a disk that was just formatted.
+const REPLACE: &str = "a new disk cannot take the number of an earlier node. To replace that node, give this \
+    machine a new disk and the settings that 'coterie --context NAME export' writes for a new number, and run \
+    'coterie remove' for the old one";
+
 impl Admission {
     /// A round of hellos to all that have not answered.
     pub(super) fn send_hellos(&mut self, has_heard: bool, now: Instant) {
@@ -126,7 +131,11 @@ impl Admission {
 
     pub(super) fn take_rejection(&mut self, from: NodeId, record: Record, now: Instant) {
         if !self.notes.history.contains(record) {
+            let is_first = self.permit != AdmissionState::Denied;
             self.condemn(Verdict::Lost(from, record), now);
+            self.outputs.extend(
+                (is_first && self.own.life.epoch == 1).then(|| Output::Error(REPLACE.into())),
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::codec::{Codec, Custom, DecodeError, Format, List, OneOf, Writer, choice, ensure};
-use base::{LogIndex, NodeId, limits};
+use base::{Host, LogIndex, NodeId, limits};
 use sessions::Settings;
 
 /// A membership message.
@@ -34,6 +34,10 @@ pub enum Message {
     /// The nodes that keep the ledger, in ascending order, for members that have joined later. Since
     /// [`super::VERSION`].
     LedgerGroup(Vec<NodeId>),
+    /// Where the members are, for a node that joins. Only on routed networks.
+    Hosts(Vec<(NodeId, Host)>),
+    /// The DNS name of the sender, if it has one, for the leader. Only on routed networks.
+    Name(Option<Host>),
 }
 
 /// A request to change the membership.
@@ -167,6 +171,8 @@ choice!(Message {
     8 => Ask[requester, number, node, terms as OneOf(&TERMS)]
         in (Request { requester, number, wish: Wish::Remove(node, terms) }),
     9 => LedgerGroup(ledger_group as MEMBERS),
+    10 => Hosts(hosts as NODES),
+    11 => Name(name),
 });
 
 const NODES: List = List::U16(limits::CLUSTER_NODES_MAX);

@@ -7,10 +7,12 @@
 //! up to voters. It proposes no change that the reachable members could not commit.
 
 mod decisions;
+mod hosts;
 mod joining;
 mod ledger_group;
 mod message;
 mod removal;
+mod standing;
 mod storage;
 
 use alloc::collections::{BTreeSet, VecDeque};
@@ -29,40 +31,13 @@ pub use ledger_group::LedgerGroup;
 pub use message::{Delay, Message, Reason, Request, Terms, Verdict, Wish};
 use removal::Removal;
 pub use removal::RemovalError;
+pub use standing::Standing;
 use storage::{Formats, Step, Storage};
 
 use crate::Beginning;
 
 /// The version of the cluster that introduced dry runs of removals, and the protection of the ledger.
 pub const VERSION: u32 = 5;
-
-/// The role of a node in the cluster, as far as it knows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
-    /// A voter.
-    Voter,
-    /// It receives the log, and becomes a voter when it has caught up.
-    Learner,
-    /// It is not a member yet.
-    Joining,
-    /// It was removed permanently.
-    Removed,
-    /// The members refuse it, because it has lost state.
-    Rejected,
-}
-
-impl Standing {
-    /// The name in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Standing::Voter => "voter",
-            Standing::Learner => "learner",
-            Standing::Joining => "joining",
-            Standing::Removed => "removed",
-            Standing::Rejected => "rejected",
-        }
-    }
-}
 
 /// Outputs of the membership service.
 #[derive(Debug)]
@@ -96,6 +71,7 @@ pub struct Members {
     storage: Storage,
     decisions: Decisions,
     ledger_group: LedgerGroup,
+    hosts: hosts::Hosts,
     /// The ID of the next request.
     next_number: u64,
     outputs: VecDeque<Output>,
@@ -125,6 +101,7 @@ impl Members {
             storage: Storage::new(id, storage, now),
             decisions: Decisions::default(),
             ledger_group: LedgerGroup::default(),
+            hosts: hosts::Hosts::default(),
             next_number: epoch << 32,
             outputs: VecDeque::new(),
         }
@@ -248,6 +225,8 @@ impl Members {
                     self.outputs.push_back(Output::Send { to: requester, message });
                 }
             }
+            Message::Hosts(hosts) => self.take_hosts(hosts),
+            Message::Name(name) => self.take_name(from, name),
             Message::Removed => self.is_told_removed |= raft.configuration().contains(from),
             Message::Storage(settings) => {
                 self.storage.take(from, settings, now);
@@ -288,6 +267,9 @@ impl Members {
         };
         if !may_ask || (!is_own && !is_member(from, raft)) {
             return;
+        }
+        if is_own && matches!(request.wish, Wish::Join(_)) {
+            self.send_hosts(from, raft);
         }
         let verdict = match raft.leader() {
             Some(leader) if leader == self.id => self.decisions.take(from, request, raft, now),

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, NodeId};
+use base::{Host, Instant, LogIndex, NodeId};
 use raft::{Change, ChangeError};
 use sessions::Settings;
 use wire::{ServiceId, TraceContext};
@@ -37,6 +37,18 @@ impl ReplicatedLog {
         self.config.ledger_group.0 = nodes;
         if let Some(member) = &mut self.member {
             member.members.set_ledger_group(self.config.ledger_group.clone(), &member.raft);
+        }
+    }
+
+    /// Keeps the hosts in the configuration up to date. `given` are those of this node's settings, and
+    /// `address` knows where nodes were last seen.
+    pub fn keep_hosts(
+        &mut self,
+        given: &[(NodeId, Host)],
+        address: &dyn Fn(NodeId) -> Option<core::net::Ipv4Addr>,
+    ) {
+        if let Some(member) = &mut self.member {
+            member.members.keep_hosts(given, address, &mut member.raft);
         }
     }
 

@@ -48,6 +48,8 @@ impl LedgerService {
             Command::Verify { is_anew } => Some(self.verify(is_anew, now)),
             #[cfg(feature = "adversary")]
             Command::Behaviour(behaviour) => Some(self.set_behaviour(behaviour, now)),
+            Command::Keys => Some(self.show_keys()),
+            Command::Invite(node, key) => Some(self.sign_invitation(node, key)),
             _ if self.reason.is_some() => Some(self.absence()),
             _ if self.replica.is_none() => Some(NOT_READY),
             Command::Dismiss(node) => Some(self.dismiss(node, now)),
@@ -70,6 +72,7 @@ impl LedgerService {
                     it.gateway.append(Writer { id, claim: None }, entry).err().map(refusal)
                 }
             },
+            Command::Link(entry) => self.append_link(id, entry),
             Command::AppendSigned(signed) => self.append_signed(id, *signed, now),
             Command::Get(position) | Command::Proof(position) => {
                 let with_proof = matches!(command, Command::Proof(_));

@@ -33,6 +33,12 @@ pub(super) enum Command {
     Members,
     /// Consent to this replica leaving.
     Dismiss(NodeId),
+    /// Show the public keys of the founders.
+    Keys,
+    /// Sign the invitation of a node with this key.
+    Invite(NodeId, [u8; crypto::KEY_BYTES]),
+    /// Append this entry, which names the end of an earlier ledger, as the first.
+    Link(Bytes),
     /// Show the state of the service.
     Show(View),
     /// Verify all entries on this disk and show the progress; `is_anew` repeats a finished verification.
@@ -89,6 +95,14 @@ impl Command {
                 Command::Consistency { from, to: number("to", to, from..=POSITION_MAX)? }
             }
             ("ledger.members", []) => Command::Members,
+            ("ledger.keys", []) => Command::Keys,
+            ("ledger.invite", [node, key])
+                if let Some((node, key)) =
+                    service::parse(node).zip(FromHex::from_hex(key).ok()) =>
+            {
+                Command::Invite(node, key)
+            }
+            ("ledger.link", [entry]) => Command::Link(entry.clone()),
             ("ledger.dismiss", [node]) if let Some(node) = service::parse(node) => {
                 Command::Dismiss(node)
             }

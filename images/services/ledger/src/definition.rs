@@ -26,6 +26,11 @@ pub const DEFINITION: Definition = Definition {
     shell: SHELL,
     routes: &[
         Route::new("GET", "/v1/ledger", "bft.status", page),
+        Route::page("/v1/ledger/keys", "ledger.keys"),
+        Route::new("POST", "/v1/machine/ledger/invitation", "ledger.invite", |request, _| {
+            parameters(request, &["node", "key"])
+        }),
+        Route::new("POST", "/v1/machine/ledger/link", "ledger.link", entry),
         Route::page("/v1/ledger/members", "ledger.members"),
         Route::new("GET", "/v1/ledger/consistency", "ledger.consistency", |request, _| {
             parameters(request, &["from", "to"])

@@ -42,6 +42,7 @@ mod lineage;
 mod loading;
 mod membership;
 mod metrics;
+mod owner;
 mod peers;
 mod polling;
 mod positions;

@@ -322,6 +322,10 @@ impl Service for MeshService {
             }
             Event::Peers(peers) => self.mesh_mut().set_peers(peers, now),
             Event::Leader(leader) => self.mesh_mut().handle_leader(leader, now),
+            Event::Network(address, resolvers) => {
+                self.zone.set_address(address);
+                self.resolver.set_servers(resolvers, now);
+            }
             Event::Date(origin) => self.proxy.set_date(origin),
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),

@@ -48,6 +48,13 @@ impl Zone {
         Zone { node, datagrams: VecDeque::new(), connections: Vec::new() }
     }
 
+    /// The node has this address on a routed network.
+    pub(super) fn set_address(&mut self, address: Option<Ipv4Addr>) {
+        self.node.outside = address;
+        self.node.cluster =
+            address.filter(|it| self.node.is_in_cluster(*it)).unwrap_or(self.node.cluster);
+    }
+
     #[inline]
     pub(super) fn is_idle(&self) -> bool {
         self.datagrams.is_empty() && self.connections.is_empty()

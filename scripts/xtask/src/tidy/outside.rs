@@ -7,13 +7,14 @@ use super::manifest::{Dependency, Manifests, Package};
 /// and to the workspace's manifest the reason.
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
-    ("base64ct", "trace ledger-service launcher oci"),
+    ("base64ct", "bootdisk trace ledger-service launcher oci"),
     ("bitflags", "smoltcp-patched"),
     ("byteorder", "smoltcp-patched"),
     ("cfg-if", "smoltcp-patched"),
     ("crc", "base"),
     ("curve25519-dalek", "crypto"),
     ("ed25519-dalek", "crypto native"),
+    ("font8x8", "platform"),
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
     ("heapless", "acpi pool smoltcp-patched"),
@@ -35,7 +36,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("virtio-drivers", "virtio platform"),
     ("x86_64", "platform"),
     ("xxhash-rust", "mesh wasm"),
-    ("zeroize", "crypto"),
+    ("zeroize", "bootdisk crypto"),
     ("zerocopy", "virtio"),
     // On the host only.
     ("arbitrary", "interpreters"),
@@ -44,6 +45,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("clap_mangen", "coterie"),
     ("etherparse", "vswitch"),
     ("fastrace", "native"),
+    ("fatfs", "bootdisk launcher"),
     ("libc", "vswitch launcher coterie"),
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "vm fuzz"),

@@ -17,8 +17,12 @@ pub(super) fn run(bytes: &[u8]) {
             }
             assert!(settings.access.token.is_some() || !settings.access.is_closed);
             assert!(settings.resolvers.len() <= 3);
-            let settings =
-                Settings { access: node::Access::default(), resolvers: Vec::new(), ..settings };
+            let settings = Settings {
+                access: node::Access::default(),
+                resolvers: Vec::new(),
+                network: None,
+                ..settings
+            };
             assert_eq!(Settings::parse(&write(&settings)), Ok(settings));
         }
         Err(error) => {

@@ -3,6 +3,9 @@
 /// Number of packet buffers in a node's pool with rings of the default size; see [`packet_buffers`].
 pub const PACKET_BUFFERS: usize = 512;
 
+/// Every path of IPv4 carries packets of this size.
+pub const IPV4_MTU_MIN: u16 = 576;
+
 /// Default number of descriptors per ring of a NIC; `scripts/bench net` also measures longer rings.
 pub const RING_SIZE: u16 = 256;
 

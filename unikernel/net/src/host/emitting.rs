@@ -5,7 +5,7 @@ use smoltcp::socket::tcp::State;
 use smoltcp::time::Instant as SmolInstant;
 
 use super::closing::Ending;
-use super::{ConnectionId, HostStack, OUTGOING, Port, datagrams, smol_instant};
+use super::{ConnectionId, HostStack, OUTGOING, Port, datagrams, dhcp, smol_instant};
 use crate::packet;
 
 /// Further visits per port and call, for connections that have more than one frame to send.
@@ -20,6 +20,8 @@ impl HostStack {
             self.timers.remove(&(due, id));
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.due = None;
+            } else if id == dhcp::TIMER {
+                self.run_dhcp(now);
             }
             self.activate(id);
         }
@@ -98,6 +100,6 @@ impl HostStack {
     }
 }
 
-fn own_instant(at: SmolInstant) -> Instant {
+pub(super) fn own_instant(at: SmolInstant) -> Instant {
     Instant::from_nanos(u64::try_from(at.total_micros()).unwrap_or(0).saturating_mul(1_000))
 }

@@ -16,6 +16,7 @@ mod buffers;
 mod closing;
 mod connection;
 mod datagrams;
+mod dhcp;
 mod emitting;
 mod neighbours;
 mod opening;
@@ -35,6 +36,7 @@ use smoltcp::iface::{Config as InterfaceConfig, Interface, SocketSet};
 use smoltcp::time::Instant as SmolInstant;
 use smoltcp::wire::{EthernetAddress, HardwareAddress, IpCidr, Ipv4Address, Ipv4Cidr};
 
+use crate::addresses::Attachment;
 use crate::device::FrameDevice;
 use buffers::Buffers;
 pub use buffers::LARGE_BUFFERS_BYTES;
@@ -42,6 +44,7 @@ pub use connection::CONNECTION_BYTES;
 use connection::{Connection, Phase};
 pub use datagrams::Datagram;
 use datagrams::Datagrams;
+pub use dhcp::Lease;
 use neighbours::Neighbours;
 pub use opening::ConnectError;
 
@@ -53,7 +56,7 @@ pub const OUTGOING: u16 = 0;
 pub struct Config {
     /// The MAC address of the NIC.
     pub mac: EthernetAddress,
-    /// The IPv4 address of the node on this network.
+    /// The IPv4 address of the node on this network; unspecified while it has none.
     pub address: Ipv4Address,
     /// The prefix length of the network.
     pub prefix: u8,
@@ -139,8 +142,10 @@ pub struct HostStack {
     ports: Vec<Port>,
     /// Further ports on which it listens. They share the room of outgoing connections.
     other_ports: Vec<u16>,
-    /// Always empty: for frames that belong to no connection.
+    /// For frames that belong to no connection. Only the DHCP client has a socket here.
     no_sockets: SocketSet<'static>,
+    dhcp: Option<Box<dhcp::Client>>,
+    seed: u64,
     connections: IdMap<ConnectionId, Box<Connection>>,
     capacity: Capacity,
     /// The connections with more than small buffers …
@@ -181,19 +186,9 @@ impl HostStack {
     /// differ from node to node.
     pub fn new(config: Config, pool: Pool, seed: u64, now: Instant) -> HostStack {
         let mut device = FrameDevice::new(pool, config.mtu, None);
-        let mut interface_config = InterfaceConfig::new(HardwareAddress::Ethernet(config.mac));
-        interface_config.random_seed = seed;
-        let mut interface = Interface::new(interface_config, &mut device, smol_instant(now));
-        interface.update_ip_addrs(|addresses| {
-            let cidr = IpCidr::Ipv4(Ipv4Cidr::new(config.address, config.prefix.min(32)));
-            addresses.push(cidr).expect("there is room for the first address");
-            let cidr = IpCidr::Ipv6(neighbours::link_local(config.mac));
-            addresses.push(cidr).expect("there is room for the second address");
-        });
-        if let Some(gateway) = config.gateway {
-            let routes = interface.routes_mut();
-            routes.add_default_ipv4_route(gateway).expect("there is room for the first route");
-        }
+        let Config { mac, address, prefix, gateway, .. } = config;
+        let interface =
+            interface(mac, Attachment { address, prefix, gateway }, &mut device, seed, now);
         let ports = config.ports.into_iter().chain([OUTGOING]);
         HostStack {
             interface,
@@ -209,6 +204,8 @@ impl HostStack {
                 .collect(),
             other_ports: Vec::new(),
             no_sockets: SocketSet::new(Vec::new()),
+            dhcp: None,
+            seed,
             connections: IdMap::default(),
             capacity: Capacity::INITIAL,
             enlarged: BTreeSet::new(),
@@ -226,6 +223,22 @@ impl HostStack {
             events: VecDeque::new(),
             counters: Counters::default(),
             has_refused: false,
+        }
+    }
+
+    /// Gives the NIC another address, or none. Connections of the old one end by themselves.
+    fn attach(&mut self, attachment: Option<Attachment>, now: Instant) {
+        let attachment = attachment.unwrap_or(Attachment {
+            address: Ipv4Address::UNSPECIFIED,
+            prefix: 32,
+            gateway: None,
+        });
+        let mac = self.neighbours.mac;
+        self.interface =
+            interface(mac, attachment, &mut self.device, self.seed ^ now.as_nanos(), now);
+        self.neighbours = Neighbours::new(mac, attachment.address);
+        if !attachment.address.is_unspecified() {
+            self.neighbours.set(core::iter::empty());
         }
     }
 
@@ -389,6 +402,29 @@ impl HostStack {
             ..self.counters
         }
     }
+}
+
+fn interface(
+    mac: EthernetAddress,
+    at: Attachment,
+    device: &mut FrameDevice,
+    seed: u64,
+    now: Instant,
+) -> Interface {
+    let mut config = InterfaceConfig::new(HardwareAddress::Ethernet(mac));
+    config.random_seed = seed;
+    let mut interface = Interface::new(config, device, smol_instant(now));
+    interface.update_ip_addrs(|addresses| {
+        let cidr = IpCidr::Ipv4(Ipv4Cidr::new(at.address, at.prefix.min(32)));
+        addresses.push(cidr).expect("there is room for the first address");
+        let cidr = IpCidr::Ipv6(neighbours::link_local(mac));
+        addresses.push(cidr).expect("there is room for the second address");
+    });
+    if let Some(gateway) = at.gateway {
+        let routes = interface.routes_mut();
+        routes.add_default_ipv4_route(gateway).expect("there is room for the first route");
+    }
+    interface
 }
 
 fn smol_instant(now: Instant) -> SmolInstant {

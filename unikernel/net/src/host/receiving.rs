@@ -65,6 +65,9 @@ impl HostStack {
         if result == PollIngressSingleResult::None {
             return false;
         }
+        if segment.is_none() && self.dhcp.is_some() {
+            self.schedule_dhcp(now);
+        }
         // It may be the address of a neighbour.
         while segment.is_none()
             && let Some(id) = self.unresolved.pop_first()

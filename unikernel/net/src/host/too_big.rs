@@ -1,8 +1,9 @@
 //! Shortens the segments of a connection when a router reports that they are too big (RFC 1191).
 
+use base::limits::IPV4_MTU_MIN;
 use smoltcp::wire::{
-    EthernetFrame, EthernetProtocol, Icmpv4DstUnreachable, Icmpv4Message, Icmpv4Packet, IpEndpoint,
-    IpProtocol, Ipv4Packet, TcpPacket, TcpSeqNumber,
+    Icmpv4DstUnreachable, Icmpv4Message, Icmpv4Packet, IpEndpoint, IpProtocol, Ipv4Packet,
+    TcpPacket, TcpSeqNumber,
 };
 
 use super::HostStack;
@@ -10,8 +11,6 @@ use super::connection::Key;
 
 /// The headers of IPv4 and TCP, without options.
 const HEADERS_BYTES: u16 = 40;
-/// Every path carries this much. A forged report could otherwise make a connection crawl.
-const MTU_MIN: u16 = 576;
 
 impl HostStack {
     /// Acts on the oldest received frame if it is such a report. The frame stays in the queue.
@@ -21,7 +20,8 @@ impl HostStack {
         let Some((key, sequence, mtu)) = report else { return };
         let Some(&id) = self.addresses.get(&key) else { return };
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.shorten_segments(sequence, mtu.max(MTU_MIN) - HEADERS_BYTES);
+            // A forged report could otherwise make the connection crawl.
+            connection.shorten_segments(sequence, mtu.max(IPV4_MTU_MIN) - HEADERS_BYTES);
             self.activate(id);
         }
     }
@@ -29,10 +29,7 @@ impl HostStack {
 
 /// The connection and the sequence number of the segment that was too big, and the MTU of the next hop.
 fn parse(frame: &[u8]) -> Option<(Key, TcpSeqNumber, u16)> {
-    let ethernet = EthernetFrame::new_checked(frame).ok();
-    let ethernet = ethernet.filter(|it| it.ethertype() == EthernetProtocol::Ipv4)?;
-    let ip = Ipv4Packet::new_checked(ethernet.payload()).ok();
-    let message = ip.filter(|ip| ip.next_header() == IpProtocol::Icmp)?.payload();
+    let message = crate::packet::icmp_message(frame)?;
     let icmp = Icmpv4Packet::new_checked(message).ok()?;
     let is_report = icmp.msg_type() == Icmpv4Message::DstUnreachable
         && Icmpv4DstUnreachable::from(icmp.msg_code()) == Icmpv4DstUnreachable::FragRequired

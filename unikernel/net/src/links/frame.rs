@@ -26,7 +26,7 @@ pub(super) fn content_max(mtu: usize, pool: &Pool) -> usize {
 }
 
 /// The coterie header and its content, if this is a frame of a link.
-pub(super) fn content_of(frame: &Frame) -> Option<&[u8]> {
+pub(crate) fn content_of(frame: &Frame) -> Option<&[u8]> {
     let ethernet = EthernetFrame::new_checked(&frame[..]).ok()?;
     if ethernet.ethertype() != EthernetProtocol::Ipv4 {
         return None;

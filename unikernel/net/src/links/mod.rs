@@ -17,7 +17,7 @@ mod admission;
 mod assembly;
 mod datagrams;
 mod disconnecting;
-mod frame;
+pub(crate) mod frame;
 mod guests;
 mod lane;
 mod memory;

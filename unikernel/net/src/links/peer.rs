@@ -60,8 +60,6 @@ pub struct PeerStatus {
     pub silent: Option<Duration>,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// The size of the largest packet that is sent, in bytes.
-    pub mtu: usize,
     /// Number of unacknowledged frames.
     pub in_flight: usize,
     /// Number of queued messages.
@@ -415,7 +413,6 @@ impl Peer {
             epoch: self.identity.map(|(life, _)| life.epoch),
             silent: self.heard.map(|heard| now.since(heard)),
             rtt: self.rtt.smoothed(),
-            mtu: self.mtu(),
             in_flight: self.urgent.in_flight() + self.bulk.in_flight(),
             queued: self.urgent.queued() + self.bulk.queued(),
             resent: self.urgent.resent + self.bulk.resent,

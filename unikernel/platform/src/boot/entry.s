@@ -3,6 +3,7 @@
 # The hypervisor finds `pvh_start` through the ELF note below (x86/HVM direct boot ABI, "PVH") and enters it
 # in 32-bit protected mode with paging off and EBX = the physical address of `hvm_start_info`.
 # One that does not know the note enters `linux_start` in long mode, with RSI = the address of `boot_params`.
+# A boot loader finds `multiboot_start` through the header of Multiboot 2, and enters it like `pvh_start`.
 
 .section .note.Xen, "a", @note
 .align 4
@@ -13,6 +14,21 @@
   .long pvh_start
 
 .section .boot, "ax"
+.align 8
+.Lheader:
+  .long 0xe85250d6, 0, .Lheader_end - .Lheader, 0x100000000 - 0xe85250d6 - (.Lheader_end - .Lheader)
+  .short 3, 0                   # the entry address
+  .long 12, multiboot_start, 0
+  .short 5, 1                   # any frame buffer, if there is one
+  .long 20, 0, 0, 0, 0
+  .long 0, 8                    # the end
+.Lheader_end:
+
+.code32
+multiboot_start:
+  mov ebp, 1
+  jmp .Lcommon
+
 .code64
 .global linux_start
 linux_start:
@@ -38,6 +54,9 @@ linux_start:
 
 .global pvh_start
 pvh_start:
+  xor ebp, ebp                  # whether it is Multiboot, kept for Rust's second argument
+.Lcommon:
+  cli
   cld
   mov esp, offset boot_stack_top
   mov edi, ebx                  # start info, kept for Rust's first argument
@@ -118,6 +137,7 @@ pvh_long_mode:
   mov gs, ax
   mov rsp, offset boot_stack_top
   mov edi, edi                  # the upper half is undefined after 32-bit code
+  mov esi, ebp
   call pvh_main
   ud2
 

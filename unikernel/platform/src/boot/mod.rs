@@ -1,6 +1,6 @@
 //! The boot process between hypervisor and kernel: entry, memory map, command line, boot information.
 //!
-//! There is no boot loader: QEMU, Firecracker and Cloud Hypervisor load the ELF image themselves.
+//! QEMU, Firecracker and Cloud Hypervisor load the ELF image themselves. From a disk, GRUB does.
 
 mod device_tree;
 mod protocols;
@@ -48,6 +48,7 @@ struct Handover {
     /// The length of the command line, or `None` if it was too long or not UTF-8.
     command_line_length: Option<usize>,
     unused_memory_bytes: u64,
+    has_loader: bool,
 }
 
 static mut HANDOVER: Handover = Handover {
@@ -56,6 +57,7 @@ static mut HANDOVER: Handover = Handover {
     command_line: [0; COMMAND_LINE_MAX_BYTES],
     command_line_length: None,
     unused_memory_bytes: 0,
+    has_loader: false,
 };
 
 /// The length of the initial RAM disk, and its content if that fits. It is no disk here, but a small file.
@@ -88,6 +90,12 @@ pub fn unused_memory_bytes() -> u64 {
     unsafe { HANDOVER.unused_memory_bytes }
 }
 
+/// Whether a boot loader has started the image from a disk.
+pub(crate) fn has_loader() -> bool {
+    // SAFETY: as above.
+    unsafe { HANDOVER.has_loader }
+}
+
 /// Whether the kernel command line has a word that `is_it` accepts.
 pub(crate) fn has_word(is_it: impl Fn(&str) -> bool) -> bool {
     command_line().is_some_and(|line| line.split_ascii_whitespace().any(is_it))
@@ -110,7 +118,7 @@ pub fn command_line() -> Option<&'static str> {
 /// # Safety
 /// Called once, by `entry.s`, with the address from the hypervisor.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
+unsafe extern "C" fn pvh_main(hypervisors: u64, is_multiboot: bool) -> ! {
     #[expect(
         clippy::deref_addrof,
         reason = "the compiler refuses plain references to a mutable static"
@@ -118,7 +126,9 @@ unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
     // SAFETY: this is the only code that runs, and nobody else has a reference.
     let handover = unsafe { &mut *(&raw mut HANDOVER) };
     // SAFETY: as the caller says; the heap gets no memory with the hypervisor's data while that is read.
-    let mut description = unsafe { Description::at(hypervisors) };
+    let mut description = unsafe { Description::at(hypervisors, is_multiboot) };
+    handover.has_loader = is_multiboot;
+    description.screen.into_iter().for_each(crate::screen::enable);
     take_command_line(handover, &description);
     TABLES.call_once(|| description.tables());
     keep_initrd(description.initrd());

@@ -1,10 +1,12 @@
-//! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI ("PVH"), or
-//! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst).
+//! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI ("PVH"),
+//! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst), or the information of
+//! Multiboot 2.
 
 use core::ops::Range;
 use core::ptr::{with_exposed_provenance, with_exposed_provenance_mut};
 
 use crate::paging::{MAPPED_BYTES, MEMORY_END_MAX, PAGE_BYTES};
+use crate::screen::Mode;
 
 /// Offsets in `hvm_start_info`, version 1.
 mod pvh {
@@ -31,14 +33,30 @@ mod linux {
     pub const ENTRY_BYTES: u64 = 20;
 }
 
-/// No table lies below this address, where a page is not mapped.
-const TABLES_FIRST: u64 = 0x1_0000;
+/// The tags of Multiboot 2. Each has its kind and its size in front.
+mod multiboot {
+    pub const END: u32 = 0;
+    pub const COMMAND_LINE: u32 = 1;
+    pub const MEMORY_MAP: u32 = 6;
+    pub const SCREEN: u32 = 8;
+    pub const OLD_ACPI_ROOT: u32 = 14;
+    pub const ACPI_ROOT: u32 = 15;
+    pub const SCREEN_OF_TEXT: u8 = 2;
+}
 
-/// In both protocols an entry of the memory map starts with address, size and kind.
+/// No table lies below this address, where a page is not mapped.
+const TABLES_FIRST: u64 = 0x9000;
+
+/// In all protocols an entry of the memory map starts with address, size and kind.
 const KIND_RAM: u32 = 1;
+/// OVMF keeps what it needs to resume from sleep at 8 MiB, where the image is. A node never sleeps.
+const KIND_KEPT_IN_SLEEP: u32 = 4;
+const RESUME_END: u64 = 16 << 20;
+/// Further ranges of RAM are not used.
+const RANGES_MAX: usize = 64;
 
 /// A range of physical memory.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct MemoryRange {
     /// Its first byte.
     pub start: u64,
@@ -68,9 +86,9 @@ pub struct Description {
     command_line: u64,
     acpi_root: u64,
     initrd: MemoryRange,
-    memory_map: u64,
-    entries: u64,
-    entry_bytes: u64,
+    /// A copy, because a boot loader leaves the map in memory that is about to be used. The rest is empty.
+    ranges: [MemoryRange; RANGES_MAX],
+    pub(crate) screen: Option<Mode>,
 }
 
 /// # Safety
@@ -80,15 +98,86 @@ unsafe fn read<T>(address: u64) -> T {
     unsafe { with_exposed_provenance::<T>(address as usize).read_unaligned() }
 }
 
+/// The ranges of RAM in a memory map. Those that touch are joined.
+///
+/// # Safety
+/// So many entries of this size are at that address, in mapped memory.
+unsafe fn ranges(map: u64, entries: u64, entry_bytes: u64) -> [MemoryRange; RANGES_MAX] {
+    let (mut ranges, mut count) = ([MemoryRange::default(); RANGES_MAX], 0);
+    for entry in (0..entries).map(|number| map + number * entry_bytes) {
+        // SAFETY: as the caller says.
+        let (start, size, kind) =
+            unsafe { (read(entry), read(entry + 8), read::<u32>(entry + 16)) };
+        let range = MemoryRange { start, size };
+        if kind != KIND_RAM
+            && (kind != KIND_KEPT_IN_SLEEP || start < 1 << 20 || range.end() > RESUME_END)
+        {
+            continue;
+        }
+        match ranges[..count].last_mut().filter(|last| last.end() == start) {
+            Some(last) => last.size += size,
+            None if count < RANGES_MAX => (ranges[count], count) = (range, count + 1),
+            None => {}
+        }
+    }
+    ranges
+}
+
 impl Description {
-    /// Reads the structure of either protocol.
+    /// # Safety
+    /// See [`Description::at`].
+    unsafe fn of_multiboot(address: u64) -> Description {
+        let (initrd, empty) = (MemoryRange::default(), [MemoryRange::default(); RANGES_MAX]);
+        let mut found =
+            Description { command_line: 0, acpi_root: 0, initrd, ranges: empty, screen: None };
+        let mut tag = address + 8;
+        // SAFETY: the protocol promises tags with these fields, up to the last one, in mapped memory.
+        unsafe {
+            loop {
+                let (word, content) = (|offset| u64::from(read::<u32>(tag + offset)), tag + 8);
+                match word(0) as u32 {
+                    multiboot::END => return found,
+                    multiboot::COMMAND_LINE => found.command_line = content,
+                    multiboot::MEMORY_MAP => {
+                        found.ranges = ranges(tag + 16, (word(4) - 16) / word(8), word(8))
+                    }
+                    multiboot::OLD_ACPI_ROOT | multiboot::ACPI_ROOT => found.acpi_root = content,
+                    multiboot::SCREEN => {
+                        let [pitch, width, height] =
+                            [16, 20, 24].map(|offset| word(offset) as usize);
+                        let [bits, kind] = read::<[u8; 2]>(tag + 28);
+                        let pixel_bytes =
+                            (kind != multiboot::SCREEN_OF_TEXT).then_some(bits.div_ceil(8).into());
+                        found.screen = Some(Mode {
+                            address: read(content),
+                            pitch,
+                            width,
+                            height,
+                            pixel_bytes,
+                        });
+                    }
+                    _ => {}
+                }
+                tag += word(4).next_multiple_of(8);
+            }
+        }
+    }
+
+    /// Reads the structure of any protocol.
     ///
     /// # Panics
-    /// If it follows neither, in which case nothing can be trusted.
+    /// If it follows none, in which case nothing can be trusted.
     ///
     /// # Safety
     /// The address is the one from the hypervisor, and what it refers to stays intact while this is used.
-    pub unsafe fn at(address: u64) -> Description {
+    pub unsafe fn at(address: u64, is_multiboot: bool) -> Description {
+        if is_multiboot {
+            // SAFETY: as the caller says.
+            return unsafe { Description::of_multiboot(address) };
+        }
+        // SAFETY: both protocols promise a map of this size, in mapped memory.
+        let ranges =
+            |map, entries: u32, entry_bytes| unsafe { ranges(map, entries.into(), entry_bytes) };
         // SAFETY: both protocols promise these fields, in mapped memory.
         let long = |address| unsafe { read::<u64>(address) };
         // SAFETY: as above.
@@ -101,9 +190,12 @@ impl Description {
                 command_line: long(address + pvh::COMMAND_LINE),
                 acpi_root: long(address + pvh::ACPI_ROOT),
                 initrd: MemoryRange { start, size },
-                memory_map: long(address + pvh::MEMORY_MAP),
-                entries: word(pvh::MEMORY_MAP_ENTRIES).into(),
-                entry_bytes: pvh::ENTRY_BYTES,
+                ranges: ranges(
+                    long(address + pvh::MEMORY_MAP),
+                    word(pvh::MEMORY_MAP_ENTRIES),
+                    pvh::ENTRY_BYTES,
+                ),
+                screen: None,
             };
         }
         assert!(word(linux::HEADER).to_le_bytes() == *b"HdrS", "the boot protocol is known");
@@ -112,9 +204,12 @@ impl Description {
             command_line: word(linux::COMMAND_LINE).into(),
             acpi_root: long(address + linux::ACPI_ROOT),
             initrd: MemoryRange { start, size },
-            memory_map: address + linux::MEMORY_MAP,
-            entries: (word(linux::MEMORY_MAP_ENTRIES) & 0xff).into(),
-            entry_bytes: linux::ENTRY_BYTES,
+            ranges: ranges(
+                address + linux::MEMORY_MAP,
+                word(linux::MEMORY_MAP_ENTRIES) & 0xff,
+                linux::ENTRY_BYTES,
+            ),
+            screen: None,
         }
     }
 
@@ -152,13 +247,7 @@ impl Description {
 
     /// All ranges of RAM, in the hypervisor's order.
     fn memory(&self) -> impl Iterator<Item = MemoryRange> + Clone {
-        (0..self.entries).filter_map(|number| {
-            let entry = self.memory_map + number * self.entry_bytes;
-            // SAFETY: both protocols promise that many entries at that address, in mapped memory.
-            let (start, size, kind) =
-                unsafe { (read(entry), read(entry + 8), read::<u32>(entry + 16)) };
-            (kind == KIND_RAM).then_some(MemoryRange { start, size })
-        })
+        self.ranges.iter().copied().filter(|range| range.size > 0)
     }
 
     /// The ranges of RAM that `entry.s` maps.

@@ -23,7 +23,9 @@ impl Recovery {
     /// There are no further valid batches. A batch that was started is dropped; but if the one after it was
     /// started too, it had been durable, and is lost.
     pub(super) fn settle(&mut self) -> Result<(), Failure> {
-        if self.scan.batch_max > self.vouched_batch + UNSETTLED_BATCHES_MAX {
+        if self.is_in_use {
+            self.scan.batch_max = self.mark.durable_batch;
+        } else if self.scan.batch_max > self.vouched_batch + UNSETTLED_BATCHES_MAX {
             // The third batch was started after a later marker was durable: that marker is lost, with its
             // promises.
             return Err(Failure::HardStateLost);

@@ -69,6 +69,8 @@ pub(crate) struct Recovery {
     /// Set after a problem was found, while everything is read again: a disk may occasionally return wrong
     /// data.
     is_second_look: bool,
+    /// Whether a node writes to the disk meanwhile.
+    pub(crate) is_in_use: bool,
     /// Whether the end of the log was read a second time, and nothing valid follows it.
     is_end_sure: bool,
     /// Whether the sector to be restored was read before.
@@ -107,6 +109,7 @@ impl Recovery {
             vouched_batch: 0,
             scan: Scan::new(Mark::default(), 0, config.wanted_kinds),
             is_second_look: false,
+            is_in_use: false,
             is_end_sure: false,
             is_mend_sure: false,
             unsettled: UNSETTLED_MAX,
@@ -153,7 +156,11 @@ impl Recovery {
             return Err(failure);
         }
         let empty = Volume::of_empty_disk(config).expect("the layout was valid before");
-        *self = Recovery { is_second_look: true, ..Recovery::start(empty, config, io) };
+        *self = Recovery {
+            is_second_look: true,
+            is_in_use: self.is_in_use,
+            ..Recovery::start(empty, config, io)
+        };
         Ok(())
     }
 
@@ -335,7 +342,11 @@ impl Recovery {
                 && header.batch_last() <= self.layout().last_with_slot(self.mark.first)
                 && align_to_sector(u64::from(header.batch_bytes)) <= self.layout().bodies().bytes()
         };
-        let Some(first) = copy.filter(is_next) else { return self.settle_if_sure() };
+        // A reader would never catch up with the writer.
+        let has_enough = self.is_in_use && self.mark.durable_batch > self.vouched_batch + 1;
+        let Some(first) = copy.filter(is_next).filter(|_| !has_enough) else {
+            return self.settle_if_sure();
+        };
         let sectors = u64::from(first.batch_bytes).div_ceil(SECTOR_BYTES as u64);
         let slot = first.position / SECTOR_BYTES as u64;
         let transfer = Transfer::read(self.layout().bodies(), slot, sectors);

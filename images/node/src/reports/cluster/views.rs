@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use base::{Duration, Instant, NodeId};
 use net::addresses::cluster_ip;
 use net::links::Links;
+use net::routes::Routes;
 use raft::{
     Configuration, DamageStatus, ElectionOutcome, PeerStatus, ProgressState, RaftNode, RaftState,
 };
@@ -152,13 +153,21 @@ fn membership(id: NodeId, configuration: &Configuration) -> &'static str {
 }
 
 /// `raft nodes`: the members of the cluster as far as this node knows, and retired node IDs.
-pub(super) fn nodes(raft: &RaftNode, links: &Links, now: Instant) -> Listing {
+pub(super) fn nodes(
+    raft: &RaftNode,
+    links: &Links,
+    routes: Option<&Routes>,
+    now: Instant,
+) -> Listing {
+    let address = |id| {
+        routes.map_or(Some(cluster_ip(id)), |it| it.address(id)).map_or(Value::Null, Value::text)
+    };
     let status = raft.status(now);
     let configuration = &status.configuration;
     let silence = |id| links.status(now).find(|(peer, _)| *peer == id)?.1.silent;
     let mut nodes = Listing::of(configuration.members())
         .column("id", |&id| id.get())
-        .column("address", |&id| Value::text(cluster_ip(id)))
+        .column("address", |&id| address(id))
         .column("membership", |&id| membership(id, configuration))
         .column("role", |&id| match status.leader {
             _ if id == status.id => Some(role(status.state)),
@@ -174,7 +183,7 @@ pub(super) fn nodes(raft: &RaftNode, links: &Links, now: Instant) -> Listing {
         })
         .build();
     for id in configuration.retired.iter().filter(|id| !configuration.contains(**id)) {
-        let (address, is_self) = (Value::text(cluster_ip(*id)), (*id == status.id).into());
+        let (address, is_self) = (address(*id), (*id == status.id).into());
         let unknown = || Value::Null;
         let is_committed = raft.final_configuration().retired.contains(id);
         nodes.push([

@@ -101,7 +101,7 @@ fn a_heartbeat_leaves_before_everything_that_waits() {
     let mut frames = [(Urgency::Bulk, 1_000), (Urgency::Datagram, 150), (Urgency::Urgent, 200)]
         .map(|(urgency, bytes)| Some((urgency, link_frame(&pool, bytes))))
         .into_iter();
-    traffic.fetch_from_links(|_| frames.next().flatten(), NOW);
+    traffic.fetch_from_links(|_| frames.next().flatten(), None, NOW);
     assert!(traffic.is_congested(Nic::Cluster) && !traffic.is_congested(Nic::Outside));
     assert!(traffic.poll_transmit(NOW).is_none() && traffic.poll_timeout().is_none());
 
@@ -127,7 +127,7 @@ fn only_what_there_is_room_for_is_fetched_and_bulk_stays_before_votes_do() {
         *if has_room_for_bulk { &mut bulk } else { &mut urgent } += 1;
         Some((urgency, link_frame(&pool, 500)))
     };
-    traffic.fetch_from_links(next, NOW);
+    traffic.fetch_from_links(next, None, NOW);
     assert_eq!((bulk, urgent), (BULK_FRAMES_MAX, URGENT_FRAMES_MAX));
     assert_eq!(traffic.room(Nic::Cluster, Origin::Redis), REDIS_FRAMES_MAX);
 
@@ -240,6 +240,7 @@ fn frames_for_others_are_dropped_and_flows_are_known_with_what_their_answers_too
             let mut answer = Some((Urgency::Datagram, answer));
             move |_| answer.take()
         },
+        None,
         later,
     );
     assert!(second.poll_transmit(later).is_some());

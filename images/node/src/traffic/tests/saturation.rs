@@ -133,6 +133,7 @@ impl Member {
                 traffic.set_room(Nic::Cluster, CLUSTER_TRANSMIT_FRAMES_MAX - self.ring.len());
                 traffic.fetch_from_links(
                     |bulk| if bulk { links.poll_transmit(now) } else { links.poll_urgent(now) },
+                    None,
                     now,
                 );
                 while has_clients && traffic.room(Nic::Cluster, Origin::Redis) > 0 {

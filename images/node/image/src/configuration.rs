@@ -1,0 +1,63 @@
+//! Puts together the settings and the keys of the node from what the platform passes.
+
+use alloc::vec::Vec;
+
+use bootdisk::UserData;
+use node::{Identity, Settings, SettingsError};
+use platform::power::Exit;
+use platform::{boot, firmware};
+
+use crate::refuse;
+
+/// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
+/// such files pass them as the initial RAM disk.
+const KEYS_FILE: &str = "opt/coterie/keys";
+
+const NO_SETTINGS: &str = "there are no settings: attach a NoCloud volume or a config drive with user data \
+                           as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
+
+/// The settings: the command line wins over user data. Stops the machine if they are wrong.
+#[optimize(size)]
+pub fn settings(user_data: &[UserData]) -> Settings {
+    let line =
+        boot::command_line().unwrap_or_else(|| refuse(Exit::Settings, &SettingsError::Unreadable));
+    let mut layers: Vec<&str> = user_data.iter().map(|it| it.settings.as_str()).collect();
+    layers.retain(|layer| layer.contains("coterie."));
+    if !layers.is_empty() {
+        // User data stays the same at every start, so it cannot allow that for the first one alone.
+        layers.insert(0, "coterie.format=yes");
+    } else if bootdisk::Start::of(line).is_some() && !line.contains("coterie.id=") {
+        refuse(Exit::Settings, &NO_SETTINGS);
+    }
+    layers.push(line);
+    Settings::parse_layers(&layers).unwrap_or_else(|error| refuse(Exit::Settings, &error))
+}
+
+/// The node's keys, if it has and uses some.
+#[optimize(size)]
+pub fn identity(settings: &Settings, user_data: Vec<UserData>) -> Option<Identity> {
+    if settings.signs == Some(false) {
+        return None;
+    }
+    let take = |file: &mut [u8]| {
+        Identity::take(settings.id, settings.cluster, file)
+            .unwrap_or_else(|error| refuse(Exit::Settings, &error))
+    };
+    let mut file = [0; Identity::FILE_MAX_BYTES];
+    let found = match firmware::read_file(KEYS_FILE, &mut file) {
+        Ok(None) => boot::take_initrd(&mut file),
+        found => found,
+    };
+    match (found, user_data.into_iter().rev().find_map(|it| it.keys)) {
+        (Ok(Some(length)), _) => Some(take(&mut file[..length])),
+        (Ok(None), Some(mut file)) => Some(take(&mut file)),
+        (Ok(None), None) if settings.signs == Some(true) => refuse(
+            Exit::Settings,
+            &"coterie.services names bft, and the hypervisor gives no keys for it",
+        ),
+        (Ok(None), None) => None,
+        (Err(firmware::TooLong), _) => {
+            refuse(Exit::Settings, &"the file with the keys is too long")
+        }
+    }
+}

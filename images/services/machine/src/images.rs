@@ -1,0 +1,139 @@
+//! Writes an image beside the one that runs, has it tried, and keeps it if that is confirmed.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use base::codec::Codec;
+use block::SECTOR_BYTES;
+use bootdisk::{Record, Start, TRIAL_SECONDS_MAX};
+use bytes::Bytes;
+use crypto::Hasher;
+use net::http;
+use service::{BootDisk, Effect, ErrorCode, NEXT_PART, Response, ServiceError, invalid, query};
+use shell::Value;
+
+use crate::{Job, MachineService, Step, conflict};
+
+const TRIAL_SECONDS_DEFAULT: u64 = 120;
+const NO_BOOT_DISK: &str =
+    "this node gets its image from the hypervisor, not from its disk: replace it there";
+
+/// The connection of a part of an image, its offset, and whether it is the last.
+pub(crate) type Position = ((u64, u64), bool);
+
+/// An image that is being written.
+pub(crate) struct Upload {
+    /// The connection and the offset of the next part.
+    next: (u64, u64),
+    hasher: Hasher,
+}
+
+/// Replaces the loader's record.
+fn save(boot: &BootDisk, record: Record) -> [Step; 3] {
+    let sector = Bytes::from(record.encode()).slice(..SECTOR_BYTES);
+    [Step::Write(boot.record_sector, sector), Step::Flush, Step::Recorded(record)]
+}
+
+/// The disk, unless its other image is the only one that is known to work.
+fn with_free_slot(boot: &Option<BootDisk>) -> Result<&BootDisk, ServiceError> {
+    let boot = boot.as_ref().ok_or(conflict(NO_BOOT_DISK))?;
+    match boot.start.slot == boot.record.image {
+        true => Ok(boot),
+        false => Err(conflict("the image that runs is on trial: confirm it, or restart the node")),
+    }
+}
+
+impl MachineService {
+    pub(crate) fn describe_images(&self, status: shell::Record) -> shell::Record {
+        let boot = self.machine.boot.as_ref();
+        let id =
+            |slot: fn(&BootDisk) -> _| boot.and_then(|it| it.record.id(slot(it))).map(Value::text);
+        let holds = |test: fn(&BootDisk) -> bool| boot.is_some_and(test);
+        status
+            .with("has_boot_disk", boot.is_some())
+            .with("image", id(|it| it.start.slot))
+            .with("spare_image", id(|it| it.start.slot.other()))
+            .with("is_spare_newer", holds(|it| it.record.newest == Some(it.start.slot.other())))
+            .with("is_on_trial", holds(|it| it.start.slot != it.record.image))
+            .with("is_trial_next", holds(|it| it.record.trial.is_some()))
+    }
+
+    /// Writes a part of an image. The record names the image only while it is complete.
+    pub(crate) fn upload(
+        &mut self,
+        digest: &[u8],
+        position: &[u8],
+        content: &Bytes,
+    ) -> Result<Job, ServiceError> {
+        let boot = with_free_slot(&self.machine.boot)?;
+        let ((connection, offset), is_last) =
+            Position::from_bytes(position).map_err(|_| invalid("no part"))?;
+        let (slot, mut steps) = (boot.start.slot.other(), Vec::new());
+        let mut record = Record { trial: None, newest: Some(slot), ..boot.record.clone() };
+        record.ids[slot as usize] = None;
+        if offset == 0 {
+            content
+                .starts_with(b"\x7fELF")
+                .then_some(())
+                .ok_or_else(|| invalid("an image is an ELF file"))?;
+            self.upload = Some(Upload { next: (connection, 0), hasher: Hasher::new() });
+            steps.extend(save(boot, record.clone()));
+        }
+        let upload = self.upload.take_if(|it| it.next == (connection, offset));
+        let mut upload = upload.ok_or(conflict("another upload has begun meanwhile"))?;
+        let ((first, sectors), end) = (boot.slots[slot as usize], offset + content.len() as u64);
+        if end > sectors * SECTOR_BYTES as u64 {
+            let text = format_args!("the disk has room for an image of {} KiB", sectors / 2);
+            return Err(ServiceError::of(ErrorCode::TooLarge, text));
+        }
+        let step = self.blocks.buffer_bytes();
+        steps.extend((0..content.len()).step_by(step).map(|at| {
+            let sector = first.wrapping_add((offset + at as u64) / SECTOR_BYTES as u64);
+            Step::Write(sector, content.slice(at..content.len().min(at + step)))
+        }));
+        upload.hasher.update(content);
+        if !is_last {
+            self.upload = Some(Upload { next: (connection, end), ..upload });
+            let response = Response::Http(Box::new(http::Response::text(NEXT_PART, "")));
+            return Ok(Job { steps: steps.into(), response: Some(response) });
+        }
+        let found = upload.hasher.finish().to_string();
+        if !found.as_bytes().eq_ignore_ascii_case(digest) {
+            return Err(invalid(format_args!(
+                "the image that has arrived has another digest, {found}"
+            )));
+        }
+        record.ids[slot as usize] = Some(format!("{found:.16}"));
+        Ok(Job::of(steps.into_iter().chain([Step::Flush]).chain(save(boot, record))))
+    }
+
+    /// Lets the next start try the spare image.
+    pub(crate) fn begin_trial(&self, seconds: &[u8]) -> Result<Job, ServiceError> {
+        let boot = with_free_slot(&self.machine.boot)?;
+        let seconds = query::seconds("seconds", seconds, 1..=TRIAL_SECONDS_MAX.into())?;
+        let slot = boot.start.slot.other();
+        boot.record.id(slot).ok_or(conflict("the disk has no spare image: upload one first"))?;
+        let trial =
+            Start { slot, trial_seconds: Some(seconds.unwrap_or(TRIAL_SECONDS_DEFAULT) as u32) };
+        Ok(Job::of(save(boot, Record { trial: Some(trial), ..boot.record.clone() })))
+    }
+
+    /// Lets all later starts boot the image that runs.
+    pub(crate) fn confirm(&self) -> Result<Job, ServiceError> {
+        let boot = self.machine.boot.as_ref().ok_or(conflict(NO_BOOT_DISK))?;
+        let record = Record { image: boot.start.slot, trial: None, ..boot.record.clone() };
+        Ok(Job::of(save(boot, record).into_iter().chain([Step::EndTrial])))
+    }
+
+    pub(crate) fn end_trial(&mut self) -> Option<()> {
+        if self.machine.boot.as_mut()?.start.trial_seconds.take().is_some() {
+            self.effects.extend([
+                Effect::EndTrial,
+                Effect::Log(log::Level::Info, "the image is confirmed".into()),
+            ]);
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,221 @@
+//! What an operator otherwise does through the hypervisor: read and restore the disk, and replace the image.
+//! All routes are below `/v1/machine`, where the node asks for the token.
+//!
+//! Requests take turns. Each is checked when its turn comes, and becomes a [`Job`]: a few steps on the disk,
+//! one after the other, and a response.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod disk;
+mod images;
+mod routes;
+#[cfg(test)]
+mod tests;
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::format;
+
+use base::{Duration, Instant};
+use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
+use bootdisk::Record;
+use bytes::Bytes;
+use net::http;
+use pool::Pool;
+use service::{Effect, ErrorCode, Event, Machine, Outcome, Request, RequestId, Response, Service};
+use service::{ServiceError, Ticket};
+
+pub use disk::TRANSFER_MAX_BYTES;
+pub use routes::DEFINITION;
+
+/// So many requests wait for their turn, each with up to [`TRANSFER_MAX_BYTES`].
+const WAITING_MAX: usize = 4;
+/// The pause while the log has all disk buffers.
+const RETRY_AFTER: Duration = Duration::from_millis(1);
+
+/// A part of a job.
+enum Step {
+    /// The sectors become the response.
+    Read {
+        sector: u64,
+        sectors: u32,
+    },
+    /// The last sector is filled up with zeros.
+    Write(u64, Bytes),
+    Flush,
+    /// This is on the disk now.
+    Recorded(Record),
+    /// The others have no more requests on the disk.
+    Seize,
+    EndTrial,
+}
+
+/// What a request does. Without a response of its own, it is answered with the status.
+struct Job {
+    steps: VecDeque<Step>,
+    response: Option<Response>,
+}
+
+impl Job {
+    fn of(steps: impl IntoIterator<Item = Step>) -> Job {
+        Job { steps: steps.into_iter().collect(), response: None }
+    }
+}
+
+/// The service.
+struct MachineService {
+    machine: Machine,
+    blocks: Pool,
+    waiting: VecDeque<(RequestId, Request)>,
+    current: Option<(RequestId, Job)>,
+    /// Whether a step is in progress.
+    is_busy: bool,
+    retry_at: Option<Instant>,
+    is_seized: bool,
+    upload: Option<images::Upload>,
+    effects: VecDeque<Effect>,
+}
+
+fn conflict(text: &'static str) -> ServiceError {
+    ServiceError::new(ErrorCode::Conflict, text)
+}
+
+impl MachineService {
+    fn new(machine: Machine, blocks: Pool) -> MachineService {
+        let (waiting, current, is_busy, retry_at, is_seized, upload, effects) = Default::default();
+        MachineService {
+            machine,
+            blocks,
+            waiting,
+            current,
+            is_busy,
+            retry_at,
+            is_seized,
+            upload,
+            effects,
+        }
+    }
+
+    fn plan(&mut self, Request { command, arguments }: Request) -> Result<Job, ServiceError> {
+        match (command, &arguments[..]) {
+            ("read", [sector, count]) => self.read(sector, count),
+            ("write", [sector, content]) => self.write(sector, content),
+            ("seize", []) => Ok(Job::of([Step::Seize])),
+            ("upload", [digest, position, content]) => self.upload(digest, position, content),
+            ("try", [seconds]) => self.begin_trial(seconds),
+            ("confirm", []) => self.confirm(),
+            _ => Ok(Job::of([])),
+        }
+    }
+
+    fn status(&self) -> Response {
+        let record = shell::Record::default()
+            .with("memory_bytes", self.machine.memory_bytes)
+            .with("disk_sectors", self.machine.disk_sectors)
+            .with("is_seized", self.is_seized);
+        self.describe_images(record).into()
+    }
+
+    /// Begins the next step, or ends the job.
+    fn advance(&mut self, now: Instant) -> Option<()> {
+        let Some((id, job)) = &mut self.current else {
+            let (id, request) = self.waiting.pop_front()?;
+            let refuse =
+                |error| Job { steps: VecDeque::new(), response: Some(Response::Error(error)) };
+            self.current = Some((id, self.plan(request).unwrap_or_else(refuse)));
+            return Some(());
+        };
+        let mut buffer = None;
+        if matches!(job.steps.front(), Some(Step::Read { .. } | Step::Write(..))) {
+            buffer = self.blocks.allocate();
+            self.retry_at = buffer.is_none().then(|| now + RETRY_AFTER);
+            buffer.as_ref()?;
+        }
+        let operation = match job.steps.pop_front() {
+            Some(Step::Read { sector, sectors }) => Operation::Read { sector, sectors },
+            Some(Step::Write(sector, content)) => {
+                let room = &mut buffer.as_mut()?[..content.len().next_multiple_of(SECTOR_BYTES)];
+                room.fill(0);
+                room[..content.len()].copy_from_slice(&content);
+                Operation::Write { sector, sectors: (room.len() / SECTOR_BYTES) as u32 }
+            }
+            Some(Step::Flush) => Operation::Flush,
+            Some(Step::Recorded(record)) => {
+                self.machine.boot.as_mut()?.record = record;
+                return Some(());
+            }
+            Some(Step::Seize) => {
+                self.is_busy = true;
+                self.effects.push_back(Effect::SeizeDisk(Ticket(0)));
+                return Some(());
+            }
+            Some(Step::EndTrial) => return self.end_trial(),
+            None => {
+                let (id, response) = (*id, job.response.take());
+                self.current = None;
+                self.effects
+                    .push_back(Effect::Respond(id, response.unwrap_or_else(|| self.status())));
+                return Some(());
+            }
+        };
+        self.is_busy = true;
+        self.effects.push_back(Effect::Disk(BlockRequest { tag: 0, operation, buffer }));
+        Some(())
+    }
+
+    fn handle_completion(
+        &mut self,
+        BlockCompletion { operation, buffer, result, .. }: BlockCompletion,
+    ) {
+        self.is_busy = false;
+        let Some((_, job)) = &mut self.current else { return };
+        if let Err(error) = result {
+            let response = Response::Http(Box::new(http::Response::text(500, &format!("{error}"))));
+            (*job, self.upload) = (Job { steps: VecDeque::new(), response: Some(response) }, None);
+        } else if let (Operation::Read { sectors, .. }, Some(buffer)) = (operation, buffer) {
+            let content = buffer[..sectors as usize * SECTOR_BYTES].to_vec();
+            let content_type = "application/octet-stream";
+            let response = http::Response { status: 200, content_type, content, fields: "".into() };
+            job.response = Some(Response::Http(Box::new(response)));
+        }
+    }
+}
+
+impl Service for MachineService {
+    fn handle_request(&mut self, id: RequestId, request: Request, _: Instant) {
+        if self.waiting.len() < WAITING_MAX {
+            return self.waiting.push_back((id, request));
+        }
+        let busy = Response::error(
+            ErrorCode::Busy,
+            "too many requests wait for the disk: try again later",
+        );
+        self.effects.push_back(Effect::Respond(id, busy));
+    }
+
+    fn handle_outcome(&mut self, _: Ticket, _: Outcome, _: Instant) {
+        (self.is_busy, self.is_seized) = (false, true);
+        let text =
+            "the disk is seized for a restore: this node does nothing else until it restarts";
+        self.effects.push_back(Effect::Log(log::Level::Warn, text.into()));
+    }
+
+    fn handle_event(&mut self, event: Event<'_>, _: Instant) {
+        match event {
+            Event::Disk(completion) => self.handle_completion(completion),
+            Event::Cancelled(id) => self.waiting.retain(|(other, _)| *other != id),
+            _ => {}
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        while self.effects.is_empty() && !self.is_busy && self.advance(now).is_some() {}
+        self.effects.pop_front()
+    }
+}
