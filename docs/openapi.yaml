@@ -116,6 +116,89 @@ paths:
           content:
             text/plain: {schema: {type: string}}
         default: {$ref: "#/components/responses/Error"}
+  /v1/machine:
+    get:
+      summary: The node's memory, disk and images
+      security: [{token: []}]
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/disk:
+    get:
+      summary: Reads up to 128 sectors of 512 bytes of the data
+      security: [{token: []}]
+      parameters:
+        - {name: sector, in: query, required: true, schema: {type: integer}}
+        - {name: count, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Part"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Writes up to 128 sectors of a seized disk, durably
+      security: [{token: []}]
+      parameters:
+        - {name: sector, in: query, required: true, schema: {type: integer}}
+      requestBody:
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/disk/seize:
+    post:
+      summary: Takes the node out of service until it restarts, so that its disk can be written
+      security: [{token: []}]
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/image:
+    put:
+      summary: Writes an image beside the one that runs
+      security: [{token: []}]
+      parameters:
+        - {name: sha256, in: query, required: true, schema: {type: string}}
+      requestBody:
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/image/try:
+    post:
+      summary: Lets the next start try the spare image
+      security: [{token: []}]
+      parameters:
+        - {name: seconds, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/image/confirm:
+    post:
+      summary: Lets all later starts boot the image that runs
+      security: [{token: []}]
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/ledger/invitation:
+    post:
+      summary: A founder's `signature` for the public key of a new node
+      security: [{token: []}]
+      parameters:
+        - {name: node, in: query, required: true, schema: {type: integer}}
+        - {name: key, in: query, required: true, schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/ledger/link:
+    post:
+      summary: Makes the end of an earlier ledger the first entry of an empty one
+      security: [{token: []}]
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -298,6 +381,12 @@ paths:
           description: OK
           content:
             application/json: {schema: {$ref: "#/components/schemas/LedgerConsistency"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/keys:
+    get:
+      summary: The founders' public keys, as `members`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
         default: {$ref: "#/components/responses/Error"}
   /v1/ledger/members:
     get:
@@ -947,6 +1036,10 @@ components:
       description: OK
       content:
         application/json: {schema: {type: object}}
+    Machine:
+      description: OK
+      content:
+        application/json: {schema: {$ref: "#/components/schemas/Machine"}}
     MeshChange:
       description: The change is committed.
       content:
@@ -980,9 +1073,24 @@ components:
         node: {type: integer}
         cluster: {type: string}
         http: {type: string, enum: [open, token]}
+        is_routed: {type: boolean}
         may_write: {type: boolean}
         has_token: {type: boolean}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeUrl"}}
+    Machine:
+      description: Images are named by the first 16 digits of their SHA-256 digest.
+      type: object
+      required: [memory_bytes, disk_sectors, is_seized, has_boot_disk, image, spare_image]
+      properties:
+        memory_bytes: {type: integer}
+        disk_sectors: {type: integer}
+        is_seized: {type: boolean}
+        has_boot_disk: {type: boolean}
+        image: {type: string, nullable: true}
+        spare_image: {type: string, nullable: true}
+        is_spare_newer: {type: boolean}
+        is_on_trial: {type: boolean}
+        is_trial_next: {type: boolean}
     NodeUrl:
       type: object
       required: [id, url]
@@ -1095,7 +1203,7 @@ components:
       required: [id, address, membership, role, is_self, heard_ms_ago, match_index]
       properties:
         id: {type: integer}
-        address: {type: string}
+        address: {type: string, nullable: true}
         membership: {type: string, enum: [voter, incoming, outgoing, learner, leaving, retired]}
         role: {type: string, nullable: true}
         is_self: {type: boolean}

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use launcher::arguments::absolute_file;
+use launcher::arguments::file_or_stream;
 use launcher::cluster::backup::{Recover, back_up, recover, restore, verify};
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
@@ -22,7 +22,8 @@ pub(crate) enum Command {
     },
     /// Create a new cluster from a backup, and compare the two
     ///
-    /// Takes the options of 'up'; by default the new cluster is like the old one.
+    /// Takes the options of 'up'; by default the new cluster is like the old one. With --context or --endpoint,
+    /// it fills that cluster instead, which must be empty.
     Restore {
         #[command(flatten)]
         file: BackupFile,
@@ -49,8 +50,8 @@ pub(crate) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupFile {
-    /// The backup
-    #[arg(value_name = "FILE", value_parser = absolute_file())]
+    /// The backup, or - for a pipe
+    #[arg(value_name = "FILE", value_parser = file_or_stream())]
     path: PathBuf,
     /// Only check an existing file
     #[arg(long)]
@@ -61,6 +62,14 @@ pub(crate) struct BackupFile {
 }
 
 impl Command {
+    pub(crate) fn needs_cluster(&self) -> bool {
+        match self {
+            Self::Backup { file, .. } | Self::Restore { file, .. } => !file.verify,
+            Self::Recover(_) => true,
+            Self::Audit(_) => false,
+        }
+    }
+
     pub(crate) fn run(self, folder: anyhow::Result<Folder>) -> anyhow::Result<ExitCode> {
         match self {
             Self::Backup { file, .. } | Self::Restore { file, .. } if file.verify => {

@@ -2,10 +2,12 @@
 
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
-use launcher::cluster::{down, enter, export, members, overview, removal, token, up, upgrade};
+use launcher::cluster::{
+    disk_image, down, enter, export, members, overview, removal, token, up, upgrade,
+};
 
-use crate::command_line::Output;
-use crate::traces;
+use crate::command_line::{Output, Reach};
+use crate::{contexts, traces};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -36,6 +38,8 @@ pub(crate) enum Command {
     Console(Output),
     /// List all clusters
     List,
+    /// List, add, choose or remove the names of clusters that run elsewhere
+    Context(contexts::Request),
     /// Add a node, and wait until it is a voting member
     Add {
         /// Additional kernel parameters for this node
@@ -62,16 +66,29 @@ pub(crate) enum Command {
     Trace(traces::Query),
     /// Write or update the files that run a cluster on several hosts
     ///
-    /// Takes the options of 'up'.
+    /// Takes the options of 'up'. With --node, each node is an ordinary virtual machine, and the cluster gets a
+    /// context; with --context or --endpoint as well, the nodes will join that cluster. With --host, the nodes
+    /// get a network of their own between these hosts.
     Export {
         #[command(flatten)]
         request: Box<export::Request>,
         #[command(flatten)]
         up: UpArguments,
     },
+    /// Write a disk that boots a node with BIOS or UEFI, and holds its data
+    DiskImage(disk_image::Options),
 }
 
 impl Command {
+    pub(crate) fn reach(&self) -> Reach {
+        match self {
+            Self::Export { .. } => Reach::Named,
+            Self::Context(request) if request.connects() => Reach::Named,
+            Self::List | Self::Context(_) | Self::DiskImage(_) => Reach::None,
+            _ => Reach::Any,
+        }
+    }
+
     pub(crate) fn run(self, folder: Folder) -> anyhow::Result<()> {
         match self {
             Self::Up(arguments) => up::up(folder, &arguments.load()?),
@@ -81,6 +98,8 @@ impl Command {
             }
             Self::Console(output) => token::show(&enter(&folder)?, output.is_json),
             Self::List => overview::list(),
+            Self::Context(request) => request.run(),
+            Self::DiskImage(options) => disk_image::run(&options),
             Self::Add { append, is_json } => {
                 members::add(folder, &append.unwrap_or_default(), is_json)
             }

@@ -10,6 +10,7 @@ mod changes;
 mod clusters;
 mod command_line;
 mod containers;
+mod contexts;
 mod installation;
 mod mesh;
 mod network;
@@ -50,7 +51,7 @@ fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
         Invocation::Print(text) => return print(&text),
     };
     // An audit needs no cluster, and so no state directory either.
-    let folder = selection.folder();
+    let folder = selection.folder(command.reach());
     match *command {
         Command::Clusters(command) => command.run(folder?)?,
         Command::Backups(command) => return command.run(folder),

@@ -96,7 +96,7 @@ impl Command {
 /// Runs one command on the shell of a node.
 fn run_in_shell(description: &Description, node: &str, command: &str) -> anyhow::Result<ExitCode> {
     let node = description.parse_node(node)?;
-    let answer = console::run(&machine::serial_socket(node), command)?;
+    let answer = console::on_node(node, command)?;
     let is_success = answer.status == 0;
     if is_success {
         write!(stdout(), "{}", answer.output)?;

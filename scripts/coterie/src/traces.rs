@@ -1,6 +1,7 @@
 //! `trace`: lists the latest traces, draws one, or writes a file for another program.
 
 use std::io::{Write, stdout};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -63,7 +64,7 @@ pub(super) fn show(folder: &Folder, query: &Query) -> anyhow::Result<()> {
     let mut ports = description
         .node_numbers()
         .filter(|node| is_running(*node))
-        .map(|node| description.http_port(node));
+        .map(|node| description.http(node));
     let port =
         ports.find(|port| client::text(*port, "/v1/tracing").is_ok()).with_context(|| {
             format!("no node with tracing answers; see '{}'", script::on_this_cluster("status"))
@@ -85,7 +86,7 @@ pub(super) fn show(folder: &Folder, query: &Query) -> anyhow::Result<()> {
 }
 
 /// The spans of a trace, or of the latest ones.
-fn fetch(port: u16, id: Option<TraceId>) -> anyhow::Result<Vec<u8>> {
+fn fetch(port: SocketAddr, id: Option<TraceId>) -> anyhow::Result<Vec<u8>> {
     let spans_of = |id: &str| {
         let json = client::text(port, &format!("/v1/traces/{id}?format=otlp"))?;
         otlp::from_json(json.as_bytes()).map_err(anyhow::Error::msg)

@@ -22,6 +22,13 @@ pub fn absolute_file() -> ValueParser {
     named_path().try_map(std::path::absolute).into()
 }
 
+/// `-` for a stream, or a path made absolute.
+pub fn file_or_stream() -> ValueParser {
+    PathBufValueParser::new()
+        .try_map(|path| if path == *"-" { Ok(path) } else { std::path::absolute(path) })
+        .into()
+}
+
 /// A TCP port.
 pub fn port() -> ValueParser {
     clap::value_parser!(u16).range(1..).into()

@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::state_dir;
+use crate::cluster::{remote, state_dir};
 use crate::{image, program};
 
 /// The cluster that commands use without the option `--name`.
@@ -45,14 +45,36 @@ pub fn on_cluster(name: &str, words: &str) -> String {
 
 /// The same with this directory for `--state`, if any.
 pub(crate) fn on_cluster_in(state: Option<&Path>, name: &str, words: &str) -> String {
-    let state = state.map(|state| format!("--state {} ", escaped(&state.to_string_lossy())));
-    let is_default = name == DEFAULT_CLUSTER && env::var_os("COTERIE_CLUSTER").is_none();
+    let is_default = name == DEFAULT_CLUSTER
+        && env::var_os("COTERIE_CLUSTER").is_none()
+        && remote::contexts::in_use().is_none();
     let name = if is_default { String::new() } else { format!("--name {name} ") };
-    format!("{} {}{name}{words}", call("cluster"), state.unwrap_or_default())
+    with_state(state, &(name + words))
+}
+
+/// A command that selects no cluster.
+pub(crate) fn anywhere(words: &str) -> String {
+    with_state(state_dir::chosen(), words)
+}
+
+fn with_state(state: Option<&Path>, words: &str) -> String {
+    let state = state.map(|state| format!("--state {} ", escaped(&state.to_string_lossy())));
+    format!("{} {}{words}", call("cluster"), state.unwrap_or_default())
+}
+
+/// How the nodes of this cluster are started, to follow the words "start them".
+pub(crate) fn starting() -> String {
+    match remote::current() {
+        Some(_) => "at the hypervisor".into(),
+        None => format!("with '{}'", on_this_cluster("up")),
+    }
 }
 
 /// The same for the cluster whose folder is the working directory.
 pub fn on_this_cluster(words: &str) -> String {
+    if let Some(remote) = remote::current() {
+        return anywhere(&format!("{} {words}", remote.selector));
+    }
     let folder = env::current_dir().unwrap_or_default();
     on_cluster(&folder.file_name().unwrap_or_default().to_string_lossy(), words)
 }

@@ -7,9 +7,9 @@ use launcher::{clock, interrupt, script};
 use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
-    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, instructions,
-    machines, mesh, migrate, overload, package, raft, sched, sim, sizes, soak, speed, tracing,
-    upgrade, wasm,
+    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, hosts,
+    instructions, machines, mesh, migrate, overload, package, raft, sched, sim, sizes, soak, speed,
+    tracing, upgrade, wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.
@@ -50,6 +50,7 @@ impl Benchmark {
             "bft" => (Clusters, bft::measure),
             "sizes" => (Clusters, sizes::measure),
             "upgrade" => (Clusters, upgrade::measure),
+            "hosts" => (Clusters, hosts::measure),
             "backup" => (Clusters, sizes::backups::measure),
             "latency" => (Clusters, sizes::measure_latency),
             "instructions" => (Clusters, instructions::measure),

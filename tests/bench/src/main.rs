@@ -13,6 +13,7 @@ mod containers;
 mod core;
 mod crowd;
 mod figures;
+mod hosts;
 mod instructions;
 mod load;
 mod machines;

@@ -70,7 +70,7 @@ pub(crate) fn parse_tcp(frame: &[u8]) -> Option<(u32, u32, &[u8])> {
     Some((sequence, sequence.wrapping_add(content.len() as u32 + marks), content))
 }
 
-fn ipv4(protocol: u8, source: [u8; 4], destination: [u8; 4], content: &[u8]) -> Vec<u8> {
+pub(crate) fn ipv4(protocol: u8, source: [u8; 4], destination: [u8; 4], content: &[u8]) -> Vec<u8> {
     let [high, low] = ((IPV4_BYTES + content.len()) as u16).to_be_bytes();
     let head = [0x45, 0, high, low, 0, 0, 0, 0, 64, protocol, 0, 0];
     let mut packet = [&head[..], &source, &destination, content].concat();
@@ -80,7 +80,7 @@ fn ipv4(protocol: u8, source: [u8; 4], destination: [u8; 4], content: &[u8]) -> 
 }
 
 /// The Internet checksum (RFC 1071).
-fn checksum(bytes: &[u8]) -> [u8; 2] {
+pub(crate) fn checksum(bytes: &[u8]) -> [u8; 2] {
     let word = |pair: &[u8]| u32::from(pair[0]) << 8 | u32::from(*pair.get(1).unwrap_or(&0));
     let mut sum: u32 = bytes.chunks(2).map(word).sum();
     while sum > 0xffff {

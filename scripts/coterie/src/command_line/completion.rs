@@ -43,7 +43,8 @@ struct Existing {
 
 impl Existing {
     fn find(selection: Selection) -> Existing {
-        let description = selection.folder().and_then(|folder| folder.load()).ok().flatten();
+        let description =
+            selection.folder(super::Reach::None).and_then(|folder| folder.load()).ok().flatten();
         Existing {
             clusters: state_dir::all()
                 .iter()

@@ -23,7 +23,9 @@ pub(super) fn lay_out(grammar: Command, call: fn(&str) -> String) -> Command {
     let (program, groups) = (call("cluster"), groups.concat());
     grammar
         .bin_name(&program)
-        .override_usage(format!("{program} [--name NAME] [--state DIR] COMMAND"))
+        .override_usage(format!(
+            "{program} [--name NAME | --context NAME | --endpoint URL] [--state DIR] COMMAND"
+        ))
         .help_template(format!(
             "{{about}}\n\nUsage: {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
         ))

@@ -3,22 +3,21 @@
 pub(crate) mod completion;
 mod help;
 pub(crate) mod manual;
+mod selection;
 #[cfg(test)]
 mod tests;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgAction, ArgMatches, FromArgMatches, Subcommand};
+use clap::{Arg, ArgAction, FromArgMatches, Subcommand};
 use launcher::arguments::{absolute_path, port};
-use launcher::cluster::state::Folder;
-use launcher::cluster::state_dir;
 use launcher::program::{NAME, UsageError};
 use launcher::{image, script};
 use mesh::config::Name;
 
 use crate::{VERSION, backups, clusters, containers, installation, network, nodes};
+pub(crate) use selection::{Reach, Selection};
 
 /// Creates and controls clusters of virtual machines
 #[derive(Debug, Subcommand)]
@@ -39,6 +38,17 @@ pub(crate) enum Command {
     Installation(installation::Command),
 }
 
+impl Command {
+    pub(crate) fn reach(&self) -> Reach {
+        match self {
+            Command::Clusters(command) => command.reach(),
+            Command::Backups(command) if command.needs_cluster() => Reach::Any,
+            Command::Backups(_) | Command::Installation(_) => Reach::None,
+            _ => Reach::Any,
+        }
+    }
+}
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Output {
     /// Print the result as JSON
@@ -56,29 +66,6 @@ pub(crate) struct Port {
 /// Checks the name of a service or a container. Clap cannot hold a [`Name`], which is not `Send`.
 pub(crate) fn parse_name(text: &str) -> Result<String, String> {
     text.parse::<Name>().map(|_| text.into()).map_err(|rule| rule.to_string())
-}
-
-/// The values of `--name` and `--state`.
-#[derive(Debug)]
-pub(crate) struct Selection {
-    cluster: Option<String>,
-    state: Option<PathBuf>,
-}
-
-impl Selection {
-    /// The folder of the cluster. From now on, the process looks for clusters only in `--state`.
-    pub(crate) fn folder(self) -> anyhow::Result<Folder> {
-        if let Some(state) = self.state {
-            state_dir::choose(state);
-        }
-        state_dir::find(&self.cluster.unwrap_or_else(script::default_cluster))
-    }
-
-    fn of(matches: &ArgMatches) -> Selection {
-        let inner = matches.subcommand().and_then(|(_, it)| it.try_get_one("cluster").ok()?);
-        let cluster = inner.or(matches.get_one::<String>("cluster")).cloned();
-        Selection { cluster, state: matches.get_one("state").cloned() }
-    }
 }
 
 /// A parsed command line.
@@ -125,6 +112,7 @@ fn grammar(call: fn(&str) -> String) -> clap::Command {
         .disable_version_flag(true)
         .disable_help_subcommand(true)
         .arg(&cluster)
+        .args(selection::options().map(|it| it.global(true)))
         .args(globals.map(|it| it.global(true)))
         .mut_args(allow_hyphens)
         .mut_subcommands(|command| {

@@ -1,6 +1,7 @@
 //! The images of a cluster: lists, uploads and reads them.
 
 use std::io::Read;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -25,7 +26,7 @@ pub(super) struct Entry {
     pub(super) name: Option<Name>,
     pub(super) digest: Digest,
     /// The HTTP ports of the running nodes with a copy.
-    pub(super) ports: Vec<u16>,
+    pub(super) ports: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ impl Catalog {
             Some(Entry {
                 name: row["name"].as_str().and_then(|name| name.parse().ok()),
                 digest: oci::parse_digest(row["digest"].as_str()?).ok()?,
-                ports: holders.map(|node| description.http_port(node)).collect(),
+                ports: holders.map(|node| description.http(node)).collect(),
             })
         });
         Ok(Catalog(entries.collect()))
@@ -142,7 +143,7 @@ pub(super) fn upload(nodes: &mut Nodes, name: &Name, image: &[u8]) -> anyhow::Re
     let agent = client::agent(REPLY_TIMEOUT + TIMEOUT_PER_MIB * (size_bytes >> 20) as u32);
     let request = |port| {
         let body = &mut Body { rest: image, size_bytes, progress: Progress::new() };
-        let request = agent.put(format!("http://127.0.0.1:{port}/v1/images/{name}"));
+        let request = agent.put(format!("http://{port}/v1/images/{name}"));
         let request = request.header("Content-Length", size_bytes);
         client::status_and_text(request.send(ureq::SendBody::from_reader(body)))
     };

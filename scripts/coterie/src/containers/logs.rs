@@ -1,6 +1,7 @@
 //! `logs NAME`: prints the output of a replica, and follows it across restarts and nodes.
 
 use std::io::{Write, stdout};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -60,8 +61,8 @@ pub(super) fn command(subject: &str) -> String {
 }
 
 /// Prints the end of a log on standard error. Returns whether there was any.
-pub(super) fn show_last_lines(port: u16, replica: &str, is_previous: bool) -> bool {
-    let excerpt = replica.parse().ok().and_then(|it| fetch(port, &it, is_previous, 0).ok());
+pub(super) fn show_last_lines(address: SocketAddr, replica: &str, is_previous: bool) -> bool {
+    let excerpt = replica.parse().ok().and_then(|it| fetch(address, &it, is_previous, 0).ok());
     let lines = excerpt.map(|it| last_lines(&it.bytes)).filter(|lines| !lines.is_empty());
     lines.inspect(|lines| eprint!("last lines of {replica}:\n{lines}")).is_some()
 }
@@ -74,12 +75,16 @@ fn last_lines(log: &[u8]) -> String {
     lines.flat_map(|line| ["    ", line, "\n"]).collect()
 }
 
-fn fetch(port: u16, replica: &Replica, is_previous: bool, from: u64) -> anyhow::Result<Excerpt> {
+fn fetch(
+    address: SocketAddr,
+    replica: &Replica,
+    is_previous: bool,
+    from: u64,
+) -> anyhow::Result<Excerpt> {
     let mut path = format!("/v1/containers/{}/logs?from={from}", replica.name);
     path.extend(replica.number.map(|number| format!("&replica={number}")));
     path.extend(is_previous.then_some("&previous=true"));
-    let response =
-        client::agent(REPLY_TIMEOUT).get(format!("http://127.0.0.1:{port}{path}")).call();
+    let response = client::agent(REPLY_TIMEOUT).get(format!("http://{address}{path}")).call();
     let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
     let bytes = body.read_to_vec()?;
     if !head.status.is_success() {

@@ -19,7 +19,7 @@ use super::rollout::{Rollout, State};
 use super::source::Source;
 use super::status::Status;
 use super::{REPLY_TIMEOUT, Replica, document, logs, needs, settings, show_dry_run};
-use crate::mesh::link;
+use crate::mesh::{link, local_port};
 
 /// The container of a command.
 struct Target {
@@ -58,7 +58,7 @@ pub(super) fn scale(folder: &Folder, name: &str, count: u16, is_json: bool) -> a
     let (mut new, body) = (old.clone(), json!({ "replicas": count }).to_string());
     new.policy.replicas = count;
     let answer = document(target.nodes.send(|port| {
-        let url = format!("http://127.0.0.1:{port}/v1/containers/{name}/scale");
+        let url = format!("http://{port}/v1/containers/{name}/scale");
         client::status_and_text(client::agent(REPLY_TIMEOUT).post(url).send(&body))
     })?)?;
     let report = show_change(name, Some(&old), &new, is_json)?;
@@ -169,7 +169,7 @@ impl Target {
         let port = has_link.then(|| self.nodes.mesh_port(&self.description)).flatten();
         if let Some(mut report) = report {
             (report["name"], report["state"]) = (json!(name), json!(state));
-            report["link"] = json!(port.map(|port| link(name, port, "/")));
+            report["link"] = json!(port.and_then(local_port).map(|port| link(name, port, "/")));
             return Ok(writeln!(stdout(), "{report}")?);
         }
         let text = match (state, port) {
@@ -177,10 +177,14 @@ impl Target {
             (State::Started, _) => format!("has started\n\nTry: {}", logs::command(name)),
             (State::Running, None) => format!("is running\n\nTry: {}", logs::command(name)),
             // Not every program resolves the name in the link.
-            (State::Running, Some(port)) => format!(
-                "is running\n\nOpen: {}\nTry: curl -H 'Host: {name}' 127.0.0.1:{port}/",
-                link(name, port, "/")
-            ),
+            (State::Running, Some(address)) => {
+                let open =
+                    local_port(address).map(|port| format!("Open: {}\n", link(name, port, "/")));
+                format!(
+                    "is running\n\n{}Try: curl -H 'Host: {name}' {address}/",
+                    open.unwrap_or_default()
+                )
+            }
         };
         Ok(writeln!(stdout(), "container '{name}' {text}")?)
     }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{Write, stdout};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ struct Captured {
 /// The node that runs the replica.
 struct Owner {
     agent: ureq::Agent,
-    port: u16,
+    port: SocketAddr,
 }
 
 pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Result<()> {
@@ -61,7 +62,7 @@ pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Res
     let status = document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
     let (number, node) = find_replica(&status, name, command.replica.number)?;
     paused::check(node)?;
-    let owner = Owner { agent: client::agent(REPLY_TIMEOUT), port: description.http_port(node) };
+    let owner = Owner { agent: client::agent(REPLY_TIMEOUT), port: description.http(node) };
     let captured = owner.capture(name, number).with_context(|| format!("node {node}"))?;
     let digest = oci::parse_digest(&captured.image).map_err(anyhow::Error::msg)?;
     let copy = Entry { name: None, digest, ports: vec![owner.port] };

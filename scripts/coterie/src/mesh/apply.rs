@@ -158,12 +158,16 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
     if let Some(services) = find_services(nodes, &manifest, &changes) {
         let warnings = services.warnings(&manifest);
         warnings.iter().for_each(|warning| eprintln!("warning: {}", warning.message));
-        if let Some(port) = nodes.mesh_port(&description).filter(|_| !options.is_dry_run) {
+        if let Some(port) = nodes
+            .mesh_port(&description)
+            .and_then(links::local_port)
+            .filter(|_| !options.is_dry_run)
+        {
             links = links::of(&manifest, &services, port);
         }
         (answer["warnings"], answer["links"]) = (json!(warnings), json!(links));
     }
-    if !options.is_dry_run {
+    if !options.is_dry_run && launcher::cluster::remote::current().is_none() {
         hints(&description, &manifest).iter().for_each(|hint| eprintln!("hint: {hint}"));
     }
     let waits = options.waits(&changes);

@@ -17,7 +17,7 @@ use launcher::cluster::state::Folder;
 
 use crate::command_line::{Output, Port, parse_name};
 use crate::containers::application::Inventory;
-pub(crate) use links::link;
+pub(crate) use links::{link, local_port};
 use manifest::Syntax;
 pub(crate) use manifest::in_plain_words;
 

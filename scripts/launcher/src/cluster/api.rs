@@ -1,6 +1,7 @@
 //! Requests to the HTTP API, through any node that can serve them.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -55,14 +56,14 @@ pub fn ask_and_wait(
 /// If none does.
 pub fn send(
     description: &Description,
-    request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+    request: impl FnMut(SocketAddr) -> anyhow::Result<(u16, String)>,
 ) -> anyhow::Result<Answer> {
     Nodes::find(description)?.send(request)
 }
 
 /// The running nodes, for a series of requests. Finding them takes longer than a request.
 pub struct Nodes {
-    ports: Vec<u16>,
+    ports: Vec<SocketAddr>,
 }
 
 impl Nodes {
@@ -80,12 +81,12 @@ impl Nodes {
     }
 
     /// Asks the node with this HTTP port first, if it is running.
-    pub fn prefer(&mut self, port: u16) {
+    pub fn prefer(&mut self, port: SocketAddr) {
         self.ports.sort_by_key(|other| *other != port);
     }
 
     /// The HTTP port that has served the latest request.
-    pub fn latest(&self) -> u16 {
+    pub fn latest(&self) -> SocketAddr {
         self.ports[0]
     }
 
@@ -97,7 +98,7 @@ impl Nodes {
     /// Like [`send`]. The node that serves it is asked first the next time.
     pub fn send(
         &mut self,
-        request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+        request: impl FnMut(SocketAddr) -> anyhow::Result<(u16, String)>,
     ) -> anyhow::Result<Answer> {
         self.send_as(true, request)
     }
@@ -105,9 +106,9 @@ impl Nodes {
     fn send_as(
         &mut self,
         is_change: bool,
-        mut request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+        mut request: impl FnMut(SocketAddr) -> anyhow::Result<(u16, String)>,
     ) -> anyhow::Result<Answer> {
-        let (mut latest, mut is_in_doubt) = (0, false);
+        let (mut latest, mut is_in_doubt) = (self.latest(), false);
         let answer = ask_any(&self.ports, RETRY_FOR, |port| {
             latest = port;
             let response = request(port);
@@ -147,25 +148,25 @@ fn conclude(answer: anyhow::Result<Answer>, is_in_doubt: bool) -> anyhow::Result
 ///
 /// # Errors
 /// If there are none.
-pub fn ports(description: &Description) -> anyhow::Result<Vec<u16>> {
+pub fn ports(description: &Description) -> anyhow::Result<Vec<SocketAddr>> {
     let mut nodes = status::of(description);
     let leader = status::leader(&nodes);
     nodes.retain(|node| node.state == "running");
     anyhow::ensure!(
         !nodes.is_empty(),
-        "no node is running; start the cluster with '{}' first",
-        script::on_this_cluster("up")
+        "no node is running; start the cluster {} first",
+        script::starting()
     );
     // The leader knows the latest changes.
     nodes.sort_by_key(|node| (node.raft.is_none(), Some(node.node) != leader));
-    Ok(nodes.iter().map(|node| description.http_port(node.node)).collect())
+    Ok(nodes.iter().map(|node| description.http(node.node)).collect())
 }
 
 /// Tries the ports in turn, each at least once, until one gives an answer other than 503.
 fn ask_any(
-    ports: &[u16],
+    ports: &[SocketAddr],
     retry_for: Duration,
-    mut send: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+    mut send: impl FnMut(SocketAddr) -> anyhow::Result<(u16, String)>,
 ) -> anyhow::Result<Answer> {
     let deadline = clock::now() + retry_for;
     let (mut unavailable, mut failure) = (None, None);
@@ -199,12 +200,13 @@ mod tests {
     /// Status 0 is a failed connection. Also returns the ports that were asked.
     fn play(statuses: &[u16], retry_for: Duration) -> (anyhow::Result<Answer>, Vec<u16>) {
         let mut asked = Vec::new();
-        let answer = ask_any(&[1, 2], retry_for, |port| {
-            let status = statuses[asked.len()];
-            asked.push(port);
-            anyhow::ensure!(status != 0, "refused");
-            Ok((status, format!("{status}\n")))
-        });
+        let answer =
+            ask_any(&[1, 2].map(|port| ([127, 0, 0, 1], port).into()), retry_for, |port| {
+                let status = statuses[asked.len()];
+                asked.push(port.port());
+                anyhow::ensure!(status != 0, "refused");
+                Ok((status, format!("{status}\n")))
+            });
         (answer, asked)
     }
 

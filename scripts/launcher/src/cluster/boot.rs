@@ -184,8 +184,8 @@ impl Boot<'_> {
     fn is_ready(&self, node: u16) -> bool {
         let is_unaware =
             |raft| ["starting", "isolated"].contains(&status::Health::of_raft(&raft).name.as_str());
-        client::serves(self.description.resp_port(node), REQUEST_TIMEOUT)
-            && !client::raft_status(self.description.http_port(node)).is_ok_and(is_unaware)
+        client::serves(self.description.resp(node), REQUEST_TIMEOUT)
+            && !client::raft_status(self.description.http(node)).is_ok_and(is_unaware)
     }
 
     /// Whether too few nodes are left for a majority, and all of them have booted. They are asked, because
@@ -193,7 +193,7 @@ impl Boot<'_> {
     fn is_hopeless(&self) -> bool {
         let is_left = |node| self.waiting.contains(&node);
         let is_short = |node: &u16| {
-            client::raft_status(self.description.http_port(*node)).is_ok_and(|raft| {
+            client::raft_status(self.description.http(*node)).is_ok_and(|raft| {
                 let membership = Membership::ask(self.description, *node);
                 membership.map_or(raft["leader"].is_null(), |it| {
                     !membership::is_majority(&it.voters, is_left)
@@ -227,7 +227,7 @@ impl Boot<'_> {
             READY_TIMEOUT.as_secs(),
             script::on_this_cluster(&format!("logs {node}"))
         );
-        let ask = || client::raft_status(self.description.http_port(node)).ok();
+        let ask = || client::raft_status(self.description.http(node)).ok();
         let Some(raft) = was_asked.then(ask).flatten() else { return Ok(()) };
         let health = status::Health::of_raft(&raft);
         let is_given_up = match health.name.as_str() {

@@ -1,8 +1,7 @@
 //! Clients of the nodes: Redis and HTTP.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
-use std::path::Path;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,12 +14,14 @@ use super::token;
 
 /// How long a node may take for a report.
 pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a node may take for a command of its shell.
+pub(super) const SHELL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
 
 /// Whether the node serves reads, which needs a majority.
-pub fn serves(port: u16, timeout: Duration) -> bool {
-    values(port, &[b"coterie:ready"], timeout).is_ok()
+pub fn serves(address: SocketAddr, timeout: Duration) -> bool {
+    values(address, &[b"coterie:ready"], timeout).is_ok()
 }
 
 /// Reads keys through the Redis port of a node, in one pipeline. A client library would be a quarter of the
@@ -29,11 +30,11 @@ pub fn serves(port: u16, timeout: Duration) -> bool {
 /// # Errors
 /// If the node refuses one, or is silent for `timeout`.
 pub(super) fn values(
-    port: u16,
+    address: SocketAddr,
     keys: &[&[u8]],
     timeout: Duration,
 ) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
-    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), timeout)?;
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
     let mut commands = Vec::new();
@@ -67,16 +68,16 @@ fn read_value(replies: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
 ///
 /// # Errors
 /// If the request fails or takes more than two seconds, or the answer is not JSON.
-pub fn page(port: u16, path: &str) -> anyhow::Result<Value> {
-    Ok(serde_json::from_str(&text(port, path)?)?)
+pub fn page(address: SocketAddr, path: &str) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(&text(address, path)?)?)
 }
 
 /// Gets a document from the HTTP port of a node.
 ///
 /// # Errors
 /// If the request fails or takes more than two seconds.
-pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
-    let (status, text) = request(port, path, None, PAGE_TIMEOUT)?;
+pub fn text(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+    let (status, text) = request(address, path, None, PAGE_TIMEOUT)?;
     anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(text)
 }
@@ -87,12 +88,12 @@ pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
 /// # Errors
 /// If there is no response in time.
 pub fn request(
-    port: u16,
+    address: SocketAddr,
     path: &str,
     json: Option<&str>,
     timeout: Duration,
 ) -> anyhow::Result<(u16, String)> {
-    let (agent, url) = (agent(timeout), format!("http://127.0.0.1:{port}{path}"));
+    let (agent, url) = (agent(timeout), format!("http://{address}{path}"));
     let response = match json {
         Some(json) => agent.put(url).content_type("application/json").send(json),
         None => agent.get(url).call(),
@@ -107,10 +108,10 @@ pub fn request(
 pub fn exchange(
     agent: &ureq::Agent,
     method: &str,
-    port: u16,
+    address: SocketAddr,
     path: &str,
 ) -> anyhow::Result<Response<Vec<u8>>> {
-    let request = Request::builder().method(method).uri(format!("http://127.0.0.1:{port}{path}"));
+    let request = Request::builder().method(method).uri(format!("http://{address}{path}"));
     let response = match method {
         "GET" | "DELETE" => agent.run(request.body(())?),
         _ => agent.run(request.body("")?),
@@ -125,20 +126,19 @@ pub fn exchange(
 /// If there is none in time.
 pub fn call(
     method: &str,
-    port: u16,
+    address: SocketAddr,
     path: &str,
     timeout: Duration,
 ) -> anyhow::Result<(u16, String)> {
-    let response = exchange(&agent(timeout), method, port, path)?;
+    let response = exchange(&agent(timeout), method, address, path)?;
     Ok((response.status().as_u16(), String::from_utf8(response.into_body())?))
 }
 
-/// An HTTP client for nodes, to which no status is an error. It sends the token of the cluster whose folder
-/// is the working directory.
+/// An HTTP client for nodes, to which no status is an error. It sends the cluster's token.
 pub fn agent(timeout: Duration) -> ureq::Agent {
     // The user's `http_proxy` may well name the mesh.
     let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
-    let field = token::read(Path::new(".")).and_then(|it| format!("Bearer {it}").parse().ok());
+    let field = token::current().and_then(|it| format!("Bearer {it}").parse().ok());
     let authorize = move |mut request: Request<ureq::SendBody<'_>>, next: MiddlewareNext<'_>| {
         request
             .headers_mut()
@@ -163,8 +163,8 @@ pub fn status_and_text(
 ///
 /// # Errors
 /// If the request fails or takes more than two seconds.
-pub fn put(port: u16, path: &str, body: &str) -> anyhow::Result<()> {
-    let (status, text) = request(port, path, Some(body), PAGE_TIMEOUT)?;
+pub fn put(address: SocketAddr, path: &str, body: &str) -> anyhow::Result<()> {
+    let (status, text) = request(address, path, Some(body), PAGE_TIMEOUT)?;
     anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(())
 }
@@ -173,16 +173,16 @@ pub fn put(port: u16, path: &str, body: &str) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If it does not answer.
-pub fn raft_status(http_port: u16) -> anyhow::Result<Value> {
-    page(http_port, "/v1/raft/status")
+pub fn raft_status(address: SocketAddr) -> anyhow::Result<Value> {
+    page(address, "/v1/raft/status")
 }
 
 /// The elections that a node has recorded.
 ///
 /// # Errors
 /// If it does not answer.
-pub fn elections(http_port: u16) -> anyhow::Result<Value> {
-    page(http_port, "/v1/raft/elections")
+pub fn elections(address: SocketAddr) -> anyhow::Result<Value> {
+    page(address, "/v1/raft/elections")
 }
 
 #[cfg(test)]

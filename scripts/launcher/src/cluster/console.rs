@@ -15,13 +15,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use super::{client, machine, remote};
 use crate::clock;
 pub(super) use frames::{END_OF_TEXT, START_OF_TEXT};
 use port::{Port, PortLock};
 pub use session::attach;
 
 /// The timeout of a command.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = client::SHELL_TIMEOUT;
 
 /// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +38,29 @@ pub struct Answer {
 #[error("the command was not run")]
 pub struct NotRun;
 
-/// Runs one command on a node.
+/// Runs one command on a node of this cluster: through its serial port, or through HTTP if it is remote.
+///
+/// # Errors
+/// Like [`run`].
+pub fn on_node(node: u16, command: &str) -> anyhow::Result<Answer> {
+    let Some(remote) = remote::current() else {
+        return run(&machine::serial_socket(node), command);
+    };
+    if !remote.answers(node) {
+        return Err(anyhow::anyhow!("node {node} does not answer").context(NotRun));
+    }
+    let request =
+        client::agent(REPLY_TIMEOUT).post(format!("http://{}/v1/shell", remote.http(node)));
+    match client::status_and_text(request.send(command))
+        .context("the outcome of the command is unknown")?
+    {
+        (status @ (200 | 400), output) => Ok(Answer { output, status: (status == 400).into() }),
+        (401 | 403, _) => Err(anyhow::anyhow!(remote::NO_TOKEN).context(NotRun)),
+        (_, text) => anyhow::bail!("{}", text.trim_end()),
+    }
+}
+
+/// Runs one command on a serial port.
 ///
 /// # Errors
 /// If the command is not printable ASCII, or the node does not answer within ten seconds. The message says

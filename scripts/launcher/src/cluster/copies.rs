@@ -78,7 +78,7 @@ fn stored(
     // A running machine may hold a file that has been deleted or replaced.
     let is_in_place = matches!(disks::problem(description, node), Ok(None));
     let ask =
-        || parse(client::page(description.http_port(node), "/v1/ledger").ok()?["stored"].as_str()?);
+        || parse(client::page(description.http(node), "/v1/ledger").ok()?["stored"].as_str()?);
     if let Some(ranges) = (is_in_place && is_running(node)).then(ask).flatten() {
         return (ranges, true);
     }

@@ -61,6 +61,9 @@ pub fn path(description: &Description, node: u16) -> PathBuf {
 /// # Errors
 /// If the recorded states cannot be read.
 pub fn problem(description: &Description, node: u16) -> anyhow::Result<Option<Problem>> {
+    if super::remote::current().is_some() {
+        return Ok(None);
+    }
     let old_copy =
         || starts::setback(description, node).map(|(found, last)| Problem::OldCopy { found, last });
     Ok(problem_by(&load(Path::new(FILE))?, description, node).or_else(old_copy))

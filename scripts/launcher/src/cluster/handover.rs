@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::launch::Progress;
 use super::replicas::{Replicas, members};
 use super::state::Description;
-use super::{client, console, keys, machine, status};
+use super::{client, console, keys, status};
 use crate::{interrupt, script};
 
 /// How long a change may make no progress.
@@ -33,7 +33,7 @@ pub(super) fn await_seat(description: &Description, node: u16) {
         Replicas::of(description, &status::of(description)).and_then(|it| it.problem());
     let (mut progress, mut last) = (Progress::new(), (0, Duration::ZERO));
     while problem.is_none() {
-        let ledger = client::page(description.http_port(node), "/v1/ledger").unwrap_or_default();
+        let ledger = client::page(description.http(node), "/v1/ledger").unwrap_or_default();
         if matches!(ledger["state"].as_str(), Some("primary" | "backup" | "standby")) {
             return;
         }
@@ -66,9 +66,7 @@ pub(super) fn dismiss(
 ) -> anyhow::Result<bool> {
     let (mut progress, command) = (Progress::new(), format!("ledger dismiss {node}"));
     let mut told = replicas.running.clone();
-    told.retain(|it| {
-        console::run(&machine::serial_socket(*it), &command).is_ok_and(|answer| answer.status == 0)
-    });
+    told.retain(|it| console::on_node(*it, &command).is_ok_and(|answer| answer.status == 0));
     if told.len() < replicas.quorum() {
         return Ok(false);
     }
@@ -78,8 +76,7 @@ pub(super) fn dismiss(
         interrupt::check()?;
         std::thread::sleep(ASK_EVERY);
         told.retain(|other| {
-            let ledger =
-                client::page(description.http_port(*other), "/v1/ledger").unwrap_or_default();
+            let ledger = client::page(description.http(*other), "/v1/ledger").unwrap_or_default();
             members(&ledger).is_none_or(|members| members.contains(&node))
         });
     }

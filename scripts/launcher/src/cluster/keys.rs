@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use backup::Keys;
 use base::{ClusterId, NodeId};
-use crypto::{KEY_BYTES, Keyring, SigningKey, VerifyingKey};
+use crypto::{KEY_BYTES, Keyring, Signature, SigningKey, VerifyingKey};
 use hex::FromHex;
 use node::Identity;
 use serde::Deserialize;
@@ -80,13 +80,25 @@ pub(super) fn read_secret(path: &Path) -> std::io::Result<[u8; KEY_BYTES]> {
 
 /// Creates the keys of a node that joins. The founders sign its invitation, also after they were removed.
 pub(super) fn invite(folder: &Path, node: u16) -> anyhow::Result<()> {
-    let founders = read_public(&public_path(folder))?;
+    invite_with(folder, &read_public(&public_path(folder))?, node, &|_, _| None)
+}
+
+/// The same where the folder need not have their secret keys: `ask` gets the signature of a founder for a key.
+pub(super) fn invite_with(
+    folder: &Path,
+    founders: &Keys,
+    node: u16,
+    ask: &dyn Fn(NodeId, &VerifyingKey) -> Option<Signature>,
+) -> anyhow::Result<()> {
     let secrets =
         founders.keyring.members().filter_map(|(it, _)| read_secret(&path(folder, it.get())).ok());
     let signers = Vec::from_iter(secrets.map(|mut secret| SigningKey::take(&mut secret)));
     let secret = read_secret("/dev/urandom".as_ref())?;
     let key = SigningKey::take(&mut secret.clone()).verifying_key();
-    let rest = founders.invite(NodeId::new(node).context("invalid node number")?, key, &signers);
+    let rest =
+        founders.invite(NodeId::new(node).context("invalid node number")?, key, &signers, &|it| {
+            ask(it, &key)
+        });
     let rest =
         rest.context("the folder 'keys' lacks the secret keys of a quorum of the founders")?;
     let mut file = File::options()

@@ -3,13 +3,14 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::console::{END_OF_TEXT, START_OF_TEXT};
-use super::machine;
 use super::serial_log::{self, START, date};
+use super::{client, machine, remote};
 use crate::interrupt;
 
 /// How often a followed log is read.
@@ -20,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the node was never started, or the log cannot be read.
 pub fn show(node: u16, follow: bool) -> anyhow::Result<()> {
+    if let Some(remote) = remote::current() {
+        return show_remote(remote.http(node), follow);
+    }
     let path = machine::serial_log(node);
     anyhow::ensure!(path.exists(), "no log: the node was never started");
     let mut output = std::io::stdout();
@@ -34,6 +38,51 @@ pub fn show(node: u16, follow: bool) -> anyhow::Result<()> {
         output.write_all(&std::mem::take(&mut reader.output))?;
         output.flush()?;
         if is_over {
+            return Ok(());
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// A line of `GET /v1/log`.
+#[derive(PartialEq, serde::Deserialize)]
+struct Line {
+    number: u64,
+    at_ms: u64,
+    level: String,
+    service: String,
+    text: String,
+}
+
+/// Prints the lines that a node has in its memory.
+fn show_remote(address: SocketAddr, follow: bool) -> anyhow::Result<()> {
+    interrupt::watch()?;
+    let mut last: Option<Line> = None;
+    loop {
+        // The last line is fetched again, because a node that restarts counts anew.
+        let after = last.as_ref().map_or(0, |line| line.number.saturating_sub(1));
+        let page = client::page(address, &format!("/v1/log?after={after}&limit={}", u16::MAX));
+        let mut lines: Vec<Line> = match page {
+            Err(_) if last.is_some() => Vec::new(),
+            page => {
+                let mut lines: Vec<Line> = serde_json::from_value(page?)?;
+                if last.is_some() && lines.first() == last.as_ref() {
+                    lines.remove(0);
+                } else if lines.first().is_none_or(|it| it.number == after + 1)
+                    && last.take().is_some()
+                {
+                    continue;
+                }
+                lines
+            }
+        };
+        for Line { at_ms, level, service, text, .. } in &lines {
+            let line =
+                format!("[{:>5}.{:03}] {level:5} {service}: {text}", at_ms / 1_000, at_ms % 1_000);
+            writeln!(std::io::stdout(), "{}", line.replace(char::is_control, " "))?;
+        }
+        last = lines.pop().or(last);
+        if !follow || interrupt::check().is_err() {
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);

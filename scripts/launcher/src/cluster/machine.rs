@@ -11,7 +11,7 @@ use super::keys;
 use super::network;
 use super::process;
 use super::state::{Accel, Description, Machine, Net, Reads, Services};
-use crate::clock;
+use crate::{clock, image};
 
 /// The cache for translated code, in MiB: enough for a small image.
 const TRANSLATION_CACHE_MIB: u32 = 32;
@@ -102,7 +102,7 @@ pub fn command(
 }
 
 /// The device through which a node sets QEMU's exit status.
-pub(super) const EXIT_DEVICE: &str = "isa-debug-exit,iobase=0xf4,iosize=0x04";
+pub const EXIT_DEVICE: &str = "isa-debug-exit,iobase=0xf4,iosize=0x04";
 
 /// The options for the processor, the memory and the machine type.
 pub(super) fn board(description: &Description) -> Vec<String> {
@@ -129,6 +129,8 @@ pub(super) fn board(description: &Description) -> Vec<String> {
     let machine = match description.machine {
         // A node uses none of these, but they take memory, and the firmware would set them up.
         Machine::Q35 => "q35,sata=off,smbus=off,smm=off,vmport=off",
+        // ACPI brings the power button, but older images then find no devices.
+        Machine::Microvm if image::knows_setting(&description.image, "coterie.boot") => "microvm",
         Machine::Microvm => "microvm,acpi=off",
     };
     let backend = if shared { ",memory-backend=m" } else { "" };

@@ -120,7 +120,7 @@ fn wait_until_voting(description: &Description, node: u16, child: Child) -> anyh
     loop {
         interrupt::check()?;
         launch::check_machines(&mut children)?;
-        let raft = client::raft_status(description.http_port(node)).ok();
+        let raft = client::raft_status(description.http(node)).ok();
         if raft.is_none() {
             paused::check(node)?;
         }

@@ -29,7 +29,7 @@ impl Membership {
 
     /// Asks a node. Those of earlier versions do not tell.
     pub(super) fn ask(description: &Description, node: u16) -> Option<Membership> {
-        let rows = client::page(description.http_port(node), "/v1/raft/nodes").ok()?;
+        let rows = client::page(description.http(node), "/v1/raft/nodes").ok()?;
         let with = |memberships: &[&str]| {
             let is_such = |row: &&Value| memberships.iter().any(|it| row["membership"] == *it);
             let rows = rows.as_array().into_iter().flatten().filter(is_such);
@@ -63,15 +63,15 @@ pub(super) fn check_removal(
     let rest: BTreeSet<_> = voters.iter().copied().filter(|node| *node != leaving).collect();
     let absent =
         |voters: &BTreeSet<u16>| names(voters.iter().copied().filter(|node| !is_present(*node)));
-    let (up, status) = (script::on_this_cluster("up"), script::on_this_cluster("status"));
+    let (starting, status) = (script::starting(), script::on_this_cluster("status"));
     anyhow::ensure!(
         is_majority(voters, is_present),
-        "the cluster has no majority without {}; first run '{up}'",
+        "the cluster has no majority without {}; first start them {starting}",
         absent(voters)
     );
     anyhow::ensure!(
         is_majority(&rest, is_present),
-        "the remaining nodes would have no majority without {}; first start them with '{up}', or remove \
+        "the remaining nodes would have no majority without {}; first start them {starting}, or remove \
          those that are lost ('{status}' shows which)",
         absent(&rest)
     );

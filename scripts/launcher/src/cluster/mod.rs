@@ -12,6 +12,7 @@ pub mod config;
 pub mod console;
 pub mod containers;
 mod copies;
+pub mod disk_image;
 pub mod disks;
 pub mod doctor;
 pub mod down;
@@ -32,6 +33,7 @@ pub mod paused;
 mod ports;
 pub mod process;
 pub mod qmp;
+pub mod remote;
 pub mod removal;
 mod replicas;
 mod resolver;
@@ -70,6 +72,9 @@ fn build_image(options: &up::Options) -> anyhow::Result<()> {
 /// # Errors
 /// If the cluster does not exist.
 pub fn enter(folder: &Folder) -> anyhow::Result<Description> {
+    if let Some(description) = remote::current().and_then(remote::Remote::description) {
+        return folder.enter().map(|()| description.clone());
+    }
     let description = folder.load()?.with_context(|| {
         let up = script::on_cluster(folder.name(), "up");
         format!("cluster '{}' does not exist; create it with '{up}'", folder.name())
@@ -86,9 +91,13 @@ fn change(mut folder: Folder) -> anyhow::Result<(Folder, Description)> {
     Ok((folder, description))
 }
 
-/// Whether the machine of a node runs. The cluster's folder must be the working directory.
+/// Whether the machine of a node runs, or answers if it is remote. The cluster's folder must be the working
+/// directory.
 pub fn is_running(node: u16) -> bool {
-    process::running(Path::new(".")).contains_key(&Role::Node(node))
+    match remote::current() {
+        Some(remote) => remote.answers(node),
+        None => process::running(Path::new(".")).contains_key(&Role::Node(node)),
+    }
 }
 
 /// Makes a path from the command line absolute.

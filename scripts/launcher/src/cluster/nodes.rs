@@ -32,7 +32,7 @@ pub fn start(folder: Folder, node: &str) -> anyhow::Result<()> {
         }
         launch::check_machines(&mut children)?;
         paused::check(node)?;
-        if client::raft_status(description.http_port(node)).is_ok() {
+        if client::raft_status(description.http(node)).is_ok() {
             disks::record_formatted(&description)?;
             break;
         }

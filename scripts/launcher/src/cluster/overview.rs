@@ -20,7 +20,7 @@ pub fn show_status(description: &Description, is_json: bool, is_check: bool) -> 
     } else {
         write!(stdout(), "{}", status::to_table(description, &nodes))?;
         // That a stopped cluster has no quorum is no news.
-        let is_on = nodes.iter().any(|status| status.pid.is_some());
+        let is_on = nodes.iter().any(|status| status.pid.is_some() || status.raft.is_some());
         if let Some(replicas) = replicas.filter(|it| is_on || !it.has_quorum()) {
             let notes = [replicas.problem(), replicas.shortage(description.disk_mib)];
             notes.iter().flatten().try_for_each(|note| writeln!(stdout(), "{note}"))?;

@@ -17,7 +17,7 @@ use super::membership::{self, Membership};
 use super::replicas::{Guard, Replicas};
 use super::state::{Description, Folder};
 use super::status::{self, Health, NodeStatus};
-use super::{change, console, handover, is_running, launch, machine, network};
+use super::{change, console, handover, is_running, launch, machine, network, remote};
 use crate::{interrupt, script};
 
 /// The options of `remove`.
@@ -42,6 +42,10 @@ pub fn remove(folder: Folder, node: &str, options: Options) -> anyhow::Result<()
     let is_former =
         |it: &u16| (1..description.next_node).contains(it) && !description.nodes.contains(it);
     if let Some(node) = node.parse().ok().filter(is_former) {
+        if remote::current().is_some() {
+            // Nothing records whether the command that has removed it got so far.
+            handover::free_seat(&description, node)?;
+        }
         return Ok(writeln!(stdout(), "node {node} is already removed")?);
     }
     let node = description.parse_node(node)?;
@@ -114,6 +118,7 @@ fn try_to_remove(
     }
     let is_own = !matches!(disks::problem(description, node)?, Some(Problem::Swapped { .. }));
     if !options.keeps_disk
+        && remote::current().is_none()
         && is_own
         && let Lack::Entries(entries) = copies::lack(description, node)
     {
@@ -169,8 +174,7 @@ fn leave(asked: u16, node: u16, guard: Guard, keeps_disk: bool) -> anyhow::Resul
     let was_marked = mark(node).exists();
     fs::create_dir_all(machine::node_folder(node))?;
     fs::write(mark(node), if keeps_disk { "" } else { DELETE_DISK })?;
-    let run =
-        |words| console::run(&machine::serial_socket(asked), &format!("raft remove {node}{words}"));
+    let run = |words| console::on_node(asked, &format!("raft remove {node}{words}"));
     let answer = run(if guard == Guard::Off { " abandon-ledger" } else { "" });
     if !was_marked && answer.as_ref().is_err_and(|error| error.is::<console::NotRun>()) {
         fs::remove_file(mark(node))?;
@@ -184,7 +188,7 @@ fn leave(asked: u16, node: u16, guard: Guard, keeps_disk: bool) -> anyhow::Resul
     let text = text.strip_prefix("error: ").unwrap_or(text);
     match Reply::of_failure(text) {
         _ if answer.status == 0 => Ok(()),
-        Reply::NoMember if is_running(node) => {
+        Reply::NoMember if remote::current().is_none() && is_running(node) => {
             // It may be joining; killing it ends that.
             launch::kill_nodes([node].into_iter())?;
             leave(asked, node, guard, keeps_disk)
@@ -211,6 +215,9 @@ fn find_member(nodes: &[NodeStatus], leaving: u16) -> anyhow::Result<u16> {
     let rank =
         |status: &&NodeStatus| (status.health.name != "healthy", Some(status.node) != leader);
     nodes.iter().filter(votes).min_by_key(rank).map(|status| status.node).with_context(|| {
+        if remote::current().is_some() {
+            return "no other member answers; start them first".into();
+        }
         format!(
             "no other member is running; start them first with '{}'. To delete the whole cluster, run '{}'",
             script::on_this_cluster("up"),
@@ -286,6 +293,9 @@ fn finish(
     node: u16,
     keeps_disk: bool,
 ) -> anyhow::Result<String> {
+    if remote::current().is_some() {
+        return finish_remotely(description, node);
+    }
     if is_running(node) {
         launch::stop_node(node)?;
     }
@@ -299,6 +309,24 @@ fn finish(
         }
         None => format!("removed node {node} and its disk"),
     })
+}
+
+/// Switches a remote node off if it answers, and says what the user may do with its machine.
+fn finish_remotely(description: &mut Description, node: u16) -> anyhow::Result<String> {
+    let advice = match copies::lack(description, node) {
+        Lack::Entries(entries) => {
+            format!("keep its disk, which has the last copy of the ledger's {entries}")
+        }
+        Lack::Unknown { are_others_gapless: false } => {
+            "keep its disk, which may have the last copy of ledger entries".into()
+        }
+        Lack::Nothing | Lack::Unknown { .. } => "you may now delete its machine".into(),
+    };
+    // The others refuse it in any case.
+    let _ = console::on_node(node, "poweroff");
+    description.nodes.remove(&node);
+    let _ = fs::remove_dir_all(machine::node_folder(node));
+    Ok(format!("removed node {node}; {advice}"))
 }
 
 /// Why the disk of a stopped node must not be deleted, as a clause.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::membership::names;
 use super::state::Description;
 use super::status::NodeStatus;
-use super::{client, disks};
+use super::{client, disks, remote};
 use crate::script;
 
 /// `status` warns of a ledger that is so full, as the logs of the nodes do.
@@ -47,7 +47,7 @@ impl Replicas {
         {
             let node = status.node;
             let problem = disks::problem(description, node).ok().flatten();
-            let ask = |_| client::page(description.http_port(node), "/v1/ledger").ok();
+            let ask = |_| client::page(description.http(node), "/v1/ledger").ok();
             let ledger = status.raft.as_ref().and_then(ask).unwrap_or_default();
             latest = latest.max(ledger["number"].as_u64().zip(members(&ledger)));
             used_percent = used_percent.max(used_percent_of(&ledger));
@@ -108,10 +108,10 @@ impl Replicas {
         // A replica that is off may never return.
         anyhow::ensure!(
             rest.running.len() >= self.quorum(),
-            "the ledger needs a quorum of {} other replicas that are running; first start {} with '{}'",
+            "the ledger needs a quorum of {} other replicas that are running; first start {} {}",
             self.quorum(),
             names(rest.able.difference(&rest.running).copied()),
-            script::on_this_cluster("up")
+            script::starting()
         );
         Ok(Guard::On)
     }
@@ -155,6 +155,11 @@ impl Replicas {
     /// A warning if the ledger is running out of space on disks of this size.
     pub(super) fn shortage(&self, disk_mib: u32) -> Option<String> {
         let percent = self.used_percent.filter(|percent| *percent >= WARNING_PERCENT)?;
+        if remote::current().is_some() {
+            return Some(format!(
+                "the ledger is {percent} % full; at least double the disks, and restart the nodes"
+            ));
+        }
         Some(format!(
             "the ledger is {percent} % full; to enlarge it, run '{}', then '{}'",
             script::on_this_cluster("down"),
@@ -186,6 +191,9 @@ impl Replicas {
         );
         let advice = match (self.has_quorum(), self.is_dynamic) {
             (false, _) => anew,
+            (true, true) if remote::current().is_some() => {
+                format!("run '{}'", run("export TOOL DIR --node ADDRESS"))
+            }
             (true, true) => format!("run '{}'", run("add")),
             (true, false) => format!(
                 "run '{}', then '{}'. Or {anew}",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -10,7 +10,7 @@ use gateway::Forward;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use super::{mesh, moved};
+use super::{mesh, moved, remote};
 use crate::{file, image};
 
 /// The network between the machines.
@@ -257,6 +257,19 @@ impl Description {
         self.port_base + HTTP_OFFSET + node
     }
 
+    /// Where a node of a local cluster serves Redis clients.
+    pub fn resp(&self, node: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.resp_port(node)).into()
+    }
+
+    /// Where a node serves HTTP, also in a remote cluster.
+    pub fn http(&self, node: u16) -> SocketAddr {
+        match remote::current() {
+            Some(remote) => remote.http(node),
+            None => (Ipv4Addr::LOCALHOST, self.http_port(node)).into(),
+        }
+    }
+
     /// The port of a node's proxy, unless another program has it.
     pub fn mesh_port(&self, node: u16) -> u16 {
         mesh::port::MESH.wanted(self.port_base, node)
@@ -421,7 +434,7 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
 }
 
 impl Description {
-    /// A cluster of one node, for tests.
+    /// A cluster of one node with the default options.
     pub fn example(name: &str) -> Description {
         Description {
             name: name.into(),

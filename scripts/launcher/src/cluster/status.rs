@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use super::mesh::port::{DNS, MESH};
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, disks, machine, paused};
+use super::{client, disks, machine, paused, remote};
 
 /// The status of a node.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
     /// Its number.
     pub node: u16,
-    /// `running`, `paused` or `stopped`.
+    /// `running`, `paused` or `stopped`; or `unknown` for a remote node that does not answer.
     pub state: &'static str,
     /// The process of its machine.
     pub pid: Option<Pid>,
@@ -97,6 +97,9 @@ impl Health {
 
 /// The processes of a cluster, also if it belongs to another user.
 pub(super) fn processes(folder: &Path, description: &Description) -> BTreeMap<Role, Pid> {
+    if remote::current().is_some() {
+        return BTreeMap::new();
+    }
     let running = process::running(folder);
     if running.is_empty() { process::of_others(&description.id) } else { running }
 }
@@ -125,6 +128,15 @@ pub fn of_one(description: &Description, node: u16) -> NodeStatus {
 }
 
 fn of_node(description: &Description, node: u16, running: &BTreeMap<Role, Pid>) -> NodeStatus {
+    if let Some(remote) = remote::current() {
+        let status = ask(description, node, None);
+        let health = match status.health.name.as_str() {
+            "unreachable" => status.health,
+            _ if status.raft.is_none() || remote.answers(node) => return status,
+            _ => Health::new("unreachable", "another machine answers at its address"),
+        };
+        return NodeStatus { node, state: "unknown", pid: None, reason: None, raft: None, health };
+    }
     let Some(pid) = running.get(&Role::Node(node)).copied() else {
         let health = Health::of_stopped(description, node);
         return NodeStatus { node, state: "stopped", pid: None, reason: None, raft: None, health };
@@ -134,7 +146,11 @@ fn of_node(description: &Description, node: u16, running: &BTreeMap<Role, Pid>) 
         let reason = health.reason.clone();
         return NodeStatus { node, state: "paused", pid: Some(pid), reason, raft: None, health };
     }
-    let raft = client::raft_status(description.http_port(node));
+    ask(description, node, Some(pid))
+}
+
+fn ask(description: &Description, node: u16, pid: Option<Pid>) -> NodeStatus {
+    let raft = client::raft_status(description.http(node));
     let health = match raft.as_ref().map_err(ToString::to_string) {
         Ok(raft) => Health::of_raft(raft),
         Err(text) if text.contains("reading its disk") => {
@@ -142,7 +158,7 @@ fn of_node(description: &Description, node: u16, running: &BTreeMap<Role, Pid>) 
         }
         Err(text) => Health::new("unreachable", text),
     };
-    NodeStatus { node, state: "running", pid: Some(pid), reason: None, raft: raft.ok(), health }
+    NodeStatus { node, state: "running", pid, reason: None, raft: raft.ok(), health }
 }
 
 /// How long a node may take to answer whether the cluster serves.
@@ -151,18 +167,35 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Whether the cluster serves: a running node answers a linearizable read, for which it needs a majority.
 pub(super) fn serves(description: &Description, nodes: &[NodeStatus]) -> bool {
     let running = nodes.iter().filter(|status| status.state == "running").map(|status| status.node);
-    at_once(running, |node| client::serves(description.resp_port(node), READY_TIMEOUT))
-        .contains(&true)
+    at_once(running, |node| node_serves(description, node, READY_TIMEOUT)).contains(&true)
+}
+
+/// Whether a node answers a linearizable read. Of a remote one, only the HTTP port need be reachable.
+pub(super) fn node_serves(description: &Description, node: u16, timeout: Duration) -> bool {
+    if remote::current().is_none() {
+        return client::serves(description.resp(node), timeout);
+    }
+    let answer = client::request(description.http(node), "/v1/kv/coterie:ready", None, timeout);
+    matches!(answer, Ok((200 | 404, _)))
+}
+
+/// Where a node serves Redis, HTTP, the mesh and DNS, as far as that is known.
+fn addresses(description: &Description, node: u16) -> [Option<String>; 4] {
+    let redis =
+        remote::current().map_or(Some(description.resp(node)), |it| it.port(node, node::RESP_PORT));
+    let [mesh, dns] = [MESH, DNS].map(|kind| kind.address(description, node));
+    [redis, Some(description.http(node)), mesh, dns].map(|it| it.and_then(remote::shown))
 }
 
 /// The status as JSON.
 pub fn to_json(description: &Description, nodes: &[NodeStatus]) -> Value {
     let node = |status: &NodeStatus| node_to_json(description, status);
+    let local = remote::current().is_none().then_some(description);
     json!({
         "name": description.name,
-        "net": description.net,
-        "machine": description.machine,
-        "accel": description.accel,
+        "net": local.map(|it| it.net),
+        "machine": local.map(|it| it.machine),
+        "accel": local.map(|it| it.accel),
         "leader": leader(nodes),
         "nodes": nodes.iter().map(node).collect::<Vec<_>>(),
     })
@@ -170,14 +203,15 @@ pub fn to_json(description: &Description, nodes: &[NodeStatus]) -> Value {
 
 /// The status of one node as JSON.
 pub fn node_to_json(description: &Description, status: &NodeStatus) -> Value {
+    let [resp, http, mesh, dns] = addresses(description, status.node);
     json!({
         "id": status.node,
         "state": status.state,
         "pid": status.pid.map(Pid::as_raw),
-        "resp": format!("127.0.0.1:{}", description.resp_port(status.node)),
-        "http": format!("127.0.0.1:{}", description.http_port(status.node)),
-        "mesh": MESH.address(description, status.node),
-        "dns": DNS.address(description, status.node),
+        "resp": resp,
+        "http": http,
+        "mesh": mesh,
+        "dns": dns,
         "reason": status.reason,
         "health": status.health.name,
         "health_reason": status.health.reason,
@@ -204,6 +238,8 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             Some(Value::Number(number)) => number.to_string(),
             _ => "-".into(),
         };
+        let [resp, http, mesh, dns] =
+            addresses(description, status.node).map(|it| it.unwrap_or("-".into()));
         rows.push([
             status.node.to_string(),
             status.state.into(),
@@ -214,10 +250,10 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             },
             of("term"),
             of("commit_index"),
-            format!("127.0.0.1:{}", description.resp_port(status.node)),
-            format!("127.0.0.1:{}", description.http_port(status.node)),
-            MESH.address(description, status.node).unwrap_or_else(|| "-".into()),
-            DNS.address(description, status.node).unwrap_or_else(|| "-".into()),
+            resp,
+            http,
+            mesh,
+            dns,
             if status.health.name == "stopped" { "-".into() } else { status.health.name.clone() },
         ]);
     }

@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::state::Description;
-use super::{absolute, client, status, upgrade};
+use super::{absolute, client, remote, status, upgrade};
 use crate::{file, image, script};
 
 /// The file with the token, in the cluster's folder.
 pub const FILE: &str = "http-token";
-const HASH_SETTING: &str = "coterie.token_sha256";
+pub(super) const HASH_SETTING: &str = "coterie.token_sha256";
+/// What a token is.
+pub(super) const RULE: &str = "a token of 16 to 256 letters, digits, '-', '.', '_' or '~'";
 
 /// The option `--http`: which requests need the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
@@ -51,8 +53,14 @@ pub fn read(folder: &Path) -> Option<String> {
     is_token(text.trim()).then(|| text.trim().into())
 }
 
+/// The token of the remote cluster, or of the one whose folder is the working directory.
+pub(super) fn current() -> Option<String> {
+    remote::current()
+        .map_or_else(|| read(Path::new(".")), |remote| remote.token().map(String::from))
+}
+
 /// Owners may put a token of their own into the file. It goes into a header field and a link as it is.
-fn is_token(text: &str) -> bool {
+pub(super) fn is_token(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     (16..=256).contains(&text.len()) && text.bytes().all(is_plain)
 }
@@ -68,11 +76,7 @@ pub(super) fn ensure(folder: &Path) -> anyhow::Result<()> {
             create(&path).with_context(|| format!("cannot create {}", path.display()))
         }
         _ => read(folder).map(drop).with_context(|| {
-            format!(
-                "{} is unreadable, or not a token of 16 to 256 letters, digits, '-', '.', '_' or '~'; \
-                 delete it to get a new one",
-                path.display()
-            )
+            format!("{} is unreadable, or not {RULE}; delete it to get a new one", path.display())
         }),
     }
 }
@@ -106,13 +110,13 @@ pub(super) fn urls(description: &Description, settings: &str) -> String {
 /// # Errors
 /// If it would not work.
 pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<String> {
-    let port = description.http_port(node);
+    let address = description.http(node);
     anyhow::ensure!(
         has_console(description, node),
         "the cluster's image has no web console; '{}' replaces it",
         script::on_this_cluster("upgrade")
     );
-    let is_accepted = || match client::request(port, "/v1/console", None, client::PAGE_TIMEOUT) {
+    let is_accepted = || match client::request(address, "/v1/console", None, client::PAGE_TIMEOUT) {
         Ok((status, text)) => status == 200 && text.contains("\"may_write\":true"),
         // It may be reading its disk.
         Err(_) => true,
@@ -124,7 +128,7 @@ pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<Strin
              restart the cluster with '{down}' and '{up}'"
         )
     })?;
-    Ok(format!("http://127.0.0.1:{port}/#token={token}"))
+    Ok(format!("http://{address}/#token={token}"))
 }
 
 /// During an upgrade, only some nodes may have it.
@@ -140,6 +144,10 @@ fn has_console(description: &Description, node: u16) -> bool {
 pub fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
     let mut nodes = status::of(description);
     nodes.retain(|it| it.state == "running");
+    if let (Some(node), Some(remote)) = (nodes.first(), remote::current()) {
+        let fragment = remote.token().map(|token| format!("#token={token}")).unwrap_or_default();
+        return print(format!("http://{}/{fragment}", description.http(node.node)), None, is_json);
+    }
     if nodes.iter().any(|it| it.raft.is_some()) {
         nodes.retain(|it| it.raft.is_some());
     }
@@ -147,9 +155,12 @@ pub fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
     let node = with_console.or(nodes.first()).with_context(|| {
         format!("no node is running; start the cluster with '{}'", script::on_this_cluster("up"))
     })?;
-    let url = link(description, node.node)?;
-    let (token, file) = (read(Path::new(".")), absolute(Path::new(FILE))?);
-    let report = json!({ "url": url, "token": token, "token_file": file.to_string_lossy() });
+    print(link(description, node.node)?, Some(&absolute(Path::new(FILE))?), is_json)
+}
+
+fn print(url: String, file: Option<&Path>, is_json: bool) -> anyhow::Result<()> {
+    let report =
+        json!({ "url": url, "token": current(), "token_file": file.map(Path::to_string_lossy) });
     Ok(writeln!(std::io::stdout(), "{}", if is_json { report.to_string() } else { url })?)
 }
 

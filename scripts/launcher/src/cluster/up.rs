@@ -28,7 +28,11 @@ pub(super) const NODES_DEFAULT: u16 = 3;
 /// The size of a disk without `--disk-size` and `--memory`.
 pub(super) const DISK_MIB_DEFAULT: u32 = 256;
 /// The size of the smallest disk.
-pub(super) const DISK_MIB_MIN: u32 = 16;
+pub(super) const DISK_MIB_MIN: u32 = limits::DISK_MIB_MIN;
+pub(super) const DISK_MIB_MAX: u32 = 65_536;
+/// The memory that a machine may have.
+pub(super) const MEMORY_MIB_MIN: u32 = 32;
+pub(super) const MEMORY_MIB_MAX: u32 = 32_768;
 
 /// Starts every node that can start, waits until the cluster serves, and prints its addresses.
 ///
@@ -366,7 +370,7 @@ pub(super) fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool>
 }
 
 /// A random cluster ID. Nodes ignore messages of other clusters.
-fn random_id() -> anyhow::Result<String> {
+pub(super) fn random_id() -> anyhow::Result<String> {
     use std::io::Read;
     let mut bytes = [0; 8];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;

@@ -45,7 +45,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("clap_mangen", "coterie"),
     ("etherparse", "vswitch"),
     ("fastrace", "native"),
-    ("fatfs", "bootdisk launcher"),
+    ("fatfs", "bootdisk fuzz launcher"),
     ("libc", "vswitch launcher coterie"),
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "vm fuzz"),

@@ -5,6 +5,7 @@ mod admission;
 mod backup;
 mod bft;
 mod blobs;
+mod bootdisk;
 mod card;
 mod clock;
 mod component;
@@ -35,7 +36,9 @@ mod pci;
 mod proxy;
 mod raft;
 mod resp;
+mod routed;
 mod sched;
+mod scsi;
 mod settings;
 mod store;
 mod stream;
@@ -60,6 +63,12 @@ pub(crate) const ALL: &[Target] = &[
         header::run,
     ),
     target("volume", "a faulty disk: each request ends once", 10_000, volume::run),
+    target(
+        "scsi",
+        "what a SCSI controller says of its units: refused, or usable",
+        3_000,
+        scsi::run,
+    ),
     target("pci", "what a device says of itself: refused, or usable", 15_000, pci::run),
     target(
         "control",
@@ -91,6 +100,18 @@ pub(crate) const ALL: &[Target] = &[
         envelope::run,
     ),
     target("links", "frames in any order: no buffer is lost, memory is bounded", 5_000, links::run),
+    target(
+        "routed",
+        "DHCP, ICMP and ARP from anybody: only usable leases are taken",
+        10_000,
+        routed::run,
+    ),
+    target(
+        "bootdisk",
+        "damaged FAT and ISO volumes, user data, the record of the loader",
+        10_000,
+        bootdisk::run,
+    ),
     target("http", "requests: cut anywhere they are the same", 100_000, http::run),
     target("store", "a disk image: read back or reported, never anything else", 1_500, store::run),
     target("console", "keys and requests: the screen stays in order", 15_000, console::run),

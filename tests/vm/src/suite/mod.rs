@@ -14,6 +14,7 @@ mod curl;
 mod damage;
 mod disk;
 mod dns;
+mod endpoint;
 mod expiry;
 mod failures;
 mod floods;
@@ -158,6 +159,15 @@ pub const ALL: &[Test] = &[
     default("power-button", 60, hypervisors::buttons::of_leader),
     full("narrow-path", 90, hypervisors::paths::between_nodes),
     full("routed-clients", 120, hypervisors::paths::to_clients),
+    default("boot-disk", 90, hypervisors::boot_disk::grows),
+    full("boot-firmwares", 180, hypervisors::boot_disk::firmwares),
+    full("boot-seeds", 120, hypervisors::boot_disk::seeds),
+    full("boot-screen", 120, hypervisors::boot_disk::screen),
+    full("boot-trial", 120, hypervisors::boot_disk::trial),
+    full("platforms", 180, hypervisors::boot_disk::platforms),
+    full("routed-cluster", 600, hypervisors::routed::operated),
+    full("routed-restore", 300, hypervisors::routed::restored),
+    default("endpoint", 90, endpoint::local_cluster),
     full("kvm-q35", 600, hypervisors::kvm::q35),
     full("kvm-microvm", 600, hypervisors::kvm::microvm),
     full("lease-saved", 120, hypervisors::leader_saved),

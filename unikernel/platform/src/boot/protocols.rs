@@ -44,8 +44,8 @@ mod multiboot {
     pub const SCREEN_OF_TEXT: u8 = 2;
 }
 
-/// No table lies below this address, where a page is not mapped.
-const TABLES_FIRST: u64 = 0x9000;
+/// The page that `entry.s` does not map. With UEFI, the loader leaves the root of the tables below it.
+const UNMAPPED: Range<u64> = 0x8000..0x9000;
 
 /// In all protocols an entry of the memory map starts with address, size and kind.
 const KIND_RAM: u32 = 1;
@@ -237,7 +237,9 @@ impl Description {
     /// What the firmware's tables say.
     pub fn tables(&self) -> acpi::Tables {
         acpi::Tables::read(Some(self.acpi_root), |address, bytes| {
-            let is_mapped = (TABLES_FIRST..=MAPPED_BYTES - bytes as u64).contains(&address);
+            let is_within =
+                |range: Range<u64>| range.contains(&address) && bytes as u64 <= range.end - address;
+            let is_mapped = is_within(1..UNMAPPED.start) || is_within(UNMAPPED.end..MAPPED_BYTES);
             // SAFETY: it is mapped, and nobody writes to memory while this function runs.
             is_mapped.then(|| unsafe {
                 core::slice::from_raw_parts(with_exposed_provenance(address as usize), bytes)

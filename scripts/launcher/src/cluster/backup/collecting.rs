@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use backup::{Collector, NodeDisk, Origin, Replayed};
+use backup::{Collector, Device, NodeDisk, Origin, Replayed};
 use base::{ClusterId, LogIndex, NodeId};
 
 use super::files::{self, Watched};
@@ -19,6 +19,8 @@ use crate::{clock, interrupt, script};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How often a disk is read whose node overwrites the log or the snapshot meanwhile.
+const LIVE_ATTEMPTS: usize = 5;
 /// More than any node has. It is only reserved.
 const MEMORY_BYTES: usize = 2_304 << 20;
 
@@ -26,7 +28,7 @@ const MEMORY_BYTES: usize = 2_304 << 20;
 pub(super) fn open<'a>(
     description: &Description,
     node: u16,
-    file: &'a Watched,
+    file: &'a dyn Device,
 ) -> anyhow::Result<NodeDisk<'a>> {
     NodeDisk::open(file, cluster_id(description)?, node_id(node)?)
 }
@@ -35,7 +37,7 @@ pub(in crate::cluster) fn cluster_id(description: &Description) -> anyhow::Resul
     Ok(ClusterId(u64::from_str_radix(&description.id, 16).context("invalid cluster ID")?))
 }
 
-fn node_id(node: u16) -> anyhow::Result<NodeId> {
+pub(super) fn node_id(node: u16) -> anyhow::Result<NodeId> {
     NodeId::new(node).context("invalid node number")
 }
 
@@ -80,9 +82,13 @@ impl<'a> Collection<'a> {
     }
 
     /// Takes what is needed from a disk. Others may make up for one that cannot be read.
-    pub(super) fn add(&mut self, node: u16, file: anyhow::Result<Watched>) -> anyhow::Result<()> {
+    pub(super) fn add(
+        &mut self,
+        node: u16,
+        file: anyhow::Result<Box<dyn Device>>,
+    ) -> anyhow::Result<()> {
         let added = file.and_then(|file| {
-            self.collector.add(node_id(node)?, &open(self.description, node, &file)?)
+            self.collector.add(node_id(node)?, &open(self.description, node, &*file)?)
         });
         self.failures
             .extend(added.err().map(|error| format!("the disk of node {node}: {error:#}")));
@@ -99,8 +105,7 @@ impl<'a> Collection<'a> {
         while let Some(batch) = self.collector.awaited_batch() {
             files::announce("waiting for the ledger's latest entries");
             let replicas = description.node_numbers().filter(|node| description.has_key(*node));
-            let ask =
-                |node| Some((node, client::page(description.http_port(node), "/v1/ledger").ok()?));
+            let ask = |node| Some((node, client::page(description.http(node), "/v1/ledger").ok()?));
             let answers: Vec<_> =
                 replicas.filter(|node| is_running(*node)).filter_map(ask).collect();
             let quorum = answers.first().and_then(|(_, status)| status["quorum"].as_u64());
@@ -158,13 +163,13 @@ fn followers_first(description: &Description) -> Vec<u16> {
 /// from.
 pub(super) fn committed_state(
     description: &Description,
-) -> anyhow::Result<(u16, Watched, Replayed)> {
+) -> anyhow::Result<(u16, Box<dyn Device>, Replayed)> {
     let mut nodes = followers_first(description);
     nodes.retain(|node| is_running(*node));
-    let up = script::on_this_cluster("up");
+    let starting = script::starting();
     anyhow::ensure!(
         !nodes.is_empty(),
-        "the cluster is stopped; start it with '{up}', and try again"
+        "the cluster is stopped; start it {starting}, and try again"
     );
     let (mut failures, deadline) = (Vec::new(), clock::now() + TIMEOUT);
     let survivor = nodes[0];
@@ -172,7 +177,7 @@ pub(super) fn committed_state(
         for node in nodes.clone() {
             files::announce("waiting for a node that serves");
             files::advance(0)?;
-            if !client::serves(description.resp_port(node), REPLY_TIMEOUT) {
+            if !status::node_serves(description, node, REPLY_TIMEOUT) {
                 continue;
             }
             match state_of(description, node) {
@@ -190,16 +195,16 @@ pub(super) fn committed_state(
         super::report::list(&failures)
     );
     anyhow::bail!(
-        "no majority of the nodes answers, so it is unknown what is committed. Start the others with '{up}'; \
+        "no majority of the nodes answers, so it is unknown what is committed. Start the others {starting}; \
          if their disks are lost, create a new cluster with '{}'",
         script::on_this_cluster(&format!("recover --from {survivor}"))
     )
 }
 
 /// The node has just answered a linearizable read, so its commit index covers all earlier writes.
-fn state_of(description: &Description, node: u16) -> anyhow::Result<(Watched, Replayed)> {
+fn state_of(description: &Description, node: u16) -> anyhow::Result<(Box<dyn Device>, Replayed)> {
     let index = |name: &str| {
-        client::raft_status(description.http_port(node))?[name].as_u64().context("no Raft status")
+        client::raft_status(description.http(node))?[name].as_u64().context("no Raft status")
     };
     let (commit, deadline) = (index("commit_index")?, clock::now() + TIMEOUT);
     while index("persisted_index")? < commit {
@@ -207,7 +212,13 @@ fn state_of(description: &Description, node: u16) -> anyhow::Result<(Watched, Re
         files::advance(0)?;
         std::thread::sleep(RETRY_AFTER);
     }
-    let file = copying::disk_of(description, node)?;
-    let state = replay(&open(description, node, &file)?, Some(commit))?;
-    Ok((file, state))
+    let mut attempts_left = LIVE_ATTEMPTS;
+    loop {
+        let file = copying::disk_of(description, node)?;
+        attempts_left -= 1;
+        match open(description, node, &*file).and_then(|disk| replay(&disk, Some(commit))) {
+            Err(_) if file.is_in_use() && attempts_left > 0 => interrupt::check()?,
+            state => return Ok((file, state?)),
+        }
+    }
 }

@@ -14,8 +14,8 @@ use super::collecting;
 use super::files::{self, Opened};
 use crate::clock;
 use crate::cluster::api::{Answer, Nodes};
-use crate::cluster::client;
 use crate::cluster::state::Description;
+use crate::cluster::{client, remote};
 
 /// A request has at most so many keys, and ends after this many bytes.
 const BATCH: (usize, usize) = (500, 1 << 20);
@@ -64,11 +64,14 @@ pub(super) fn compare(
     index: LogIndex,
 ) -> anyhow::Result<()> {
     files::announce("comparing the cluster with the backup");
-    let mut differences = compare_keys(description, backup.state())?;
+    // The Redis ports of remote nodes need not be reachable. Their disks were read back.
+    let is_local = remote::current().is_none();
+    let mut differences =
+        if is_local { compare_keys(description, backup.state())? } else { Vec::new() };
     differences.extend(compare_services(description, backup.state())?);
     if let Some(last) = backup.manifest().ledgers.last().filter(|_| description.has_keys) {
         for node in description.node_numbers() {
-            let first = retry(|| client::page(description.http_port(node), "/v1/ledger/1"))?;
+            let first = retry(|| client::page(description.http(node), "/v1/ledger/1"))?;
             ensure!(first["entry"] == last.end.to_entry(), "node {node} has another first entry");
         }
     }
@@ -100,7 +103,7 @@ fn compare_keys(description: &Description, state: &State) -> anyhow::Result<Vec<
             break;
         }
         let keys: Vec<&[u8]> = batch.iter().map(|(key, _)| &key[..]).collect();
-        let found = retry(|| client::values(description.resp_port(*node), &keys, TIMEOUT))
+        let found = retry(|| client::values(description.resp(*node), &keys, TIMEOUT))
             .with_context(|| format!("node {node}"))?;
         let differing =
             batch.into_iter().zip(found).filter(|((_, it), found)| found.as_ref() != Some(it));

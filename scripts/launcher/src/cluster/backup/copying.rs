@@ -7,11 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use backup::Device;
 use serde_json::{Value, json};
 
 use super::files::{self, Draft, Watched};
+use crate::cluster::remote::disk::RemoteDisk;
 use crate::cluster::state::Description;
-use crate::cluster::{disks, is_running, machine, qmp};
+use crate::cluster::{disks, is_running, machine, qmp, remote};
 
 /// The name of the job and of its target in QEMU.
 const NAME: &str = "backup";
@@ -19,13 +21,17 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 /// A copy leaves this much of the host's disk free, because machines that cannot write are paused.
 const SPARE_BYTES: u64 = 64 << 20;
 
-/// The disk of a node that is off, or a copy of it if the node runs.
-pub(super) fn disk_of(description: &Description, node: u16) -> anyhow::Result<Watched> {
+/// The disk of a node that is off or remote, or a copy of it if the node runs here.
+pub(super) fn disk_of(description: &Description, node: u16) -> anyhow::Result<Box<dyn Device>> {
+    if remote::current().is_some() {
+        files::announce(&format!("reading the disk of node {node}"));
+        return Ok(Box::new(RemoteDisk::open(description, node)?));
+    }
     let path = std::path::absolute(disks::path(description, node))?;
     let disk = File::open(&path).with_context(|| format!("{}", path.display()))?;
     let disk = if is_running(node) { copy(node, &path, &disk)? } else { disk };
     files::announce(&format!("reading the disk of node {node}"));
-    Ok(Watched(disk))
+    Ok(Box::new(Watched(disk)))
 }
 
 fn copy(node: u16, path: &Path, disk: &File) -> anyhow::Result<File> {

@@ -33,7 +33,7 @@ pub(super) fn announce(step: &str) {
 ///
 /// # Errors
 /// After Ctrl-C.
-pub(super) fn advance(more: usize) -> io::Result<()> {
+pub(in crate::cluster) fn advance(more: usize) -> io::Result<()> {
     ACTIVITY.with_borrow_mut(|(progress, text, bytes)| {
         *bytes += more as u64;
         match (*bytes / STEP_BYTES * STEP_BYTES) >> 20 {
@@ -90,7 +90,7 @@ impl Device for Watched {
 
 /// A temporary file for its owner alone. It is deleted unless it is published.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(in crate::cluster) struct Draft {
     file: File,
     path: PathBuf,
     destination: PathBuf,
@@ -109,7 +109,7 @@ impl Draft {
     }
 
     /// A file in the same folder as `destination`.
-    pub(super) fn beside(destination: &Path) -> io::Result<Draft> {
+    pub(in crate::cluster) fn beside(destination: &Path) -> io::Result<Draft> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let (process, number) = (std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let path = destination.with_file_name(format!("coterie-{process}-{number}.partial"));
@@ -118,17 +118,17 @@ impl Draft {
         Ok(Draft { file, path, destination: destination.to_owned() })
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(in crate::cluster) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Another handle, which outlives the name.
-    pub(super) fn file(&self) -> io::Result<File> {
+    pub(in crate::cluster) fn file(&self) -> io::Result<File> {
         self.file.try_clone()
     }
 
     /// Gives it its name, durably.
-    pub(super) fn publish(self) -> anyhow::Result<()> {
+    pub(in crate::cluster) fn publish(self) -> anyhow::Result<()> {
         rename(&self.path, &self.destination)
     }
 }
@@ -152,7 +152,7 @@ fn check_replaceable(path: &Path) -> anyhow::Result<()> {
 }
 
 /// A file without a name, in the working directory: `/tmp` may be too small.
-pub(super) fn scratch() -> anyhow::Result<File> {
+pub(in crate::cluster) fn scratch() -> anyhow::Result<File> {
     let file = Draft::beside(Path::new("scratch")).and_then(|draft| draft.file());
     file.context("cannot create a temporary file in the cluster's folder")
 }

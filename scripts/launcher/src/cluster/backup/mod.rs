@@ -5,6 +5,7 @@ pub(super) mod collecting;
 mod comparing;
 mod copying;
 pub(super) mod files;
+mod filling;
 pub mod ledgers;
 mod recovering;
 mod report;
@@ -12,7 +13,7 @@ mod restoring;
 mod settings;
 
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, IsTerminal, Seek, Write};
 use std::path::Path;
 
 use anyhow::Context;
@@ -20,24 +21,34 @@ use backup::Backup;
 use nix::fcntl::{Flock, FlockArg};
 use serde_json::json;
 
-use super::state::Folder;
-use super::up::Options;
+use super::state::{Description, Folder};
+use super::up::{self, Options};
+use super::{remote, state_dir};
 use crate::{interrupt, script};
 use files::{Draft, Opened, Watched};
 pub use recovering::{Recover, recover};
 
-/// Writes and verifies a backup of a running cluster. `path` must be absolute.
+/// The path that stands for standard input or output.
+const STREAM: &str = "-";
+
+/// Writes and verifies a backup of a running cluster. `path` must be absolute, or `-` for standard output; the
+/// report then goes to standard error.
 ///
 /// # Errors
 /// If no majority answers, or data is on no disk and that is not forced.
 pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyhow::Result<()> {
-    let description = super::enter(folder)?;
+    let is_stream = path == STREAM;
+    anyhow::ensure!(
+        !(is_stream && std::io::stdout().is_terminal()),
+        "a backup is not written to a terminal; name a file, or pipe it into a program"
+    );
+    let description = with_sizes(super::enter(folder)?)?;
     // Not the cluster's lock: a long backup must not keep anybody from starting a node.
     let _lock = Flock::lock(File::create("backup.lock")?, FlockArg::LockExclusiveNonblock)
         .ok()
         .context("another backup of this cluster is being made; retry when it has finished")?;
     interrupt::watch()?;
-    let draft = Draft::create(path)?;
+    let draft = if is_stream { Draft::beside(Path::new("stream"))? } else { Draft::create(path)? };
     let (collector, warnings) = collecting::from_running(&description)?;
     files::announce("writing the backup");
     let written = collector.write(BufWriter::new(Watched(draft.file()?)));
@@ -52,11 +63,41 @@ pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> 
     );
     draft.file()?.sync_all().with_context(|| format!("{}", path.display()))?;
     let backup = open(draft.file()?).context("the backup does not verify, and was deleted")?;
-    draft.publish()?;
     let mut json = report::to_json(backup.manifest());
     (json["file"], json["warnings"]) = (json!(path.to_string_lossy()), json!(warnings));
     let text = report::to_text(backup.manifest());
+    if is_stream {
+        let mut file = draft.file()?;
+        drop(draft);
+        file.rewind()?;
+        std::io::copy(&mut Watched(file), &mut std::io::stdout())
+            .and_then(|_| std::io::stdout().flush())?;
+        eprint!(
+            "{}",
+            if is_json { format!("{json}\n") } else { format!("wrote a verified backup\n{text}") }
+        );
+        return Ok(());
+    }
+    draft.publish()?;
     print(is_json, &json, &format!("wrote and verified {}\n{text}", path.display()))
+}
+
+/// A backup records the size of the machines, which only the nodes of a remote cluster know.
+fn with_sizes(mut description: Description) -> anyhow::Result<Description> {
+    if remote::current().is_some() {
+        let node = description.node_numbers().find(|node| super::is_running(*node));
+        let machine = remote::machine::of(&description, node.context("no node answers")?)?;
+        description.memory_mib = restoring::memory_mib(machine.memory_bytes)
+            .clamp(up::MEMORY_MIB_MIN, up::MEMORY_MIB_MAX);
+        description.disk_mib =
+            to_mib(machine.disk_sectors.saturating_mul(block::SECTOR_BYTES as u64))
+                .clamp(up::DISK_MIB_MIN, up::DISK_MIB_MAX);
+    }
+    Ok(description)
+}
+
+fn to_mib(bytes: u64) -> u32 {
+    bytes.div_ceil(1 << 20).try_into().unwrap_or(u32::MAX)
 }
 
 /// Checks a backup, and prints what it contains.
@@ -71,7 +112,8 @@ pub fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
     print(is_json, &json, &format!("{} is intact\n{text}", path.display()))
 }
 
-/// Creates a cluster from a backup, and compares the two. `path` must be absolute.
+/// Creates a cluster from a backup, or fills a remote one, and compares the two. `path` must be absolute, or
+/// `-` for standard input.
 ///
 /// # Errors
 /// If the cluster exists, or the backup is damaged or does not fit.
@@ -81,7 +123,30 @@ pub fn restore(
     options: Options,
     is_json: bool,
 ) -> anyhow::Result<()> {
-    super::up::check(&options).map_err(anyhow::Error::msg)?;
+    let (backup, restored) = match remote::current() {
+        Some(_) => {
+            anyhow::ensure!(
+                options == Options::default(),
+                "the options of 'up' do not apply to a remote cluster"
+            );
+            let (mut backup, description) = (open_path(path)?, super::enter(folder)?);
+            interrupt::watch()?;
+            let restored = filling::fill(&description, &mut backup)?;
+            (backup, restored)
+        }
+        None => create(folder, path, options)?,
+    };
+    let (json, text) = restored.report(backup.manifest());
+    let contents = report::to_text(backup.manifest());
+    print(is_json, &json, &format!("restored and verified {}\n{contents}\n{text}", path.display()))
+}
+
+fn create(
+    folder: &Folder,
+    path: &Path,
+    options: Options,
+) -> anyhow::Result<(Opened, restoring::Restored)> {
+    up::check(&options).map_err(anyhow::Error::msg)?;
     restoring::check_vacant(folder, |name| {
         script::on_cluster(name, &format!("restore {}", report::word(path)))
     })?;
@@ -90,15 +155,35 @@ pub fn restore(
     super::build_image(&plan.options)?;
     interrupt::watch()?;
     let restored = restoring::create(folder, &mut backup, &plan)?;
-    let (json, text) = restored.report(backup.manifest());
-    let contents = report::to_text(backup.manifest());
-    print(is_json, &json, &format!("restored and verified {}\n{contents}\n{text}", path.display()))
+    Ok((backup, restored))
+}
+
+/// A copy of standard input, because a backup is read more than once. `/tmp` may be too small for it.
+fn spool() -> anyhow::Result<File> {
+    anyhow::ensure!(
+        !std::io::stdin().is_terminal(),
+        "it is a terminal; pipe a backup into this command"
+    );
+    let home = state_dir::state_home()?;
+    std::fs::create_dir_all(&home)?;
+    let mut file = Draft::beside(&home.join("stream"))?.file()?;
+    files::announce("reading the backup");
+    std::io::copy(&mut std::io::stdin(), &mut Watched(file.try_clone()?))?;
+    file.rewind()?;
+    Ok(file)
 }
 
 fn open_path(path: &Path) -> anyhow::Result<Opened> {
+    if path == STREAM {
+        return spool().and_then(open).context("standard input");
+    }
     let name = || format!("{}", path.display());
     // A pipe would block here, and cannot be read twice.
-    anyhow::ensure!(path.metadata().with_context(name)?.is_file(), "{}: not a file", name());
+    anyhow::ensure!(
+        path.metadata().with_context(name)?.is_file(),
+        "{}: not a file; to read a pipe, name the file -",
+        name()
+    );
     open(File::open(path).with_context(name)?).with_context(name)
 }
 

@@ -168,7 +168,7 @@ fn options_of_host(old: &Description, replaces_old: bool) -> Options {
 fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
     let unusable = || unusable(node);
     let file = copying::disk_of(old, node).with_context(unusable)?;
-    let disk = collecting::open(old, node, &file).with_context(unusable)?;
+    let disk = collecting::open(old, node, &*file).with_context(unusable)?;
     let replayed = collecting::replay(&disk, None).with_context(unusable)?;
     let reached = LogEnd { term: replayed.term, index: replayed.state.index() };
     let (mut may_be_missing, mut notes) = judge_log(old, node, &replayed);
@@ -183,7 +183,7 @@ fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
     let mut readable = 1;
     for other in old.node_numbers().filter(|other| *other != node) {
         let file = copying::disk_of(old, other);
-        let disk = file.as_ref().ok().and_then(|file| collecting::open(old, other, file).ok());
+        let disk = file.as_ref().ok().and_then(|file| collecting::open(old, other, &**file).ok());
         if let Some(end) = disk.and_then(|disk| disk.log_end().ok()) {
             readable += 1;
             may_be_missing.extend((end > reached).then(|| newer(other, end)));

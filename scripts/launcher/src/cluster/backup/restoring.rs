@@ -63,6 +63,18 @@ impl Plan {
     }
 }
 
+/// About the memory of a machine whose node has this heap, in MiB.
+pub(super) fn memory_mib(heap_bytes: u64) -> u32 {
+    super::to_mib(heap_bytes.saturating_add(NOT_HEAP_BYTES as u64))
+}
+
+/// Checks that machines with this much memory have room for the data.
+pub(super) fn check_machines(backup: &Opened, memory_mib: u32) -> anyhow::Result<()> {
+    let old: Settings = serde_json::from_value(backup.manifest().settings.clone())
+        .context("the settings in the backup are invalid")?;
+    check_memory(backup.manifest().contents.memory_bytes, memory_mib, old.memory_mib)
+}
+
 /// The estimate is cautious, so machines like those that have held the data always count as large enough.
 fn check_memory(data_bytes: u64, mib: u32, old_mib: u32) -> anyhow::Result<()> {
     let room = |mib: u32| {
@@ -116,9 +128,9 @@ pub(super) fn check_vacant(
 
 /// A new cluster that serves.
 pub(super) struct Restored {
-    description: Description,
-    folder: PathBuf,
-    warnings: Vec<String>,
+    pub(super) description: Description,
+    pub(super) folder: PathBuf,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Creates the cluster, starts it, and compares it with the backup. The working directory is then its folder.

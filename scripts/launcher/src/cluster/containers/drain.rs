@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{Write, stdout};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,13 +61,13 @@ pub(in crate::cluster) struct DrainPolicy {
 /// The node that is drained, and those that can be asked about it.
 struct Target {
     node: u16,
-    port: u16,
+    port: SocketAddr,
     nodes: Nodes,
 }
 
 impl Target {
     fn find(description: &Description, node: u16) -> anyhow::Result<Target> {
-        Ok(Target { node, port: description.http_port(node), nodes: Nodes::find(description)? })
+        Ok(Target { node, port: description.http(node), nodes: Nodes::find(description)? })
     }
 
     /// Only the node itself knows its connections, so it is asked first.
@@ -199,7 +200,7 @@ pub(in crate::cluster) fn and_then(
     policy: DrainPolicy,
     remove: &dyn Fn() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    if matches!(has_joined(description.http_port(asked), client::PAGE_TIMEOUT), Ok(false)) {
+    if matches!(has_joined(description.http(asked), client::PAGE_TIMEOUT), Ok(false)) {
         return remove();
     }
     let mut target = Target::find(description, node)?;
@@ -237,7 +238,7 @@ pub(in crate::cluster) fn during<T>(
     policy: DrainPolicy,
     restart: &mut dyn FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    match has_joined(description.http_port(node), REPLY_TIMEOUT) {
+    match has_joined(description.http(node), REPLY_TIMEOUT) {
         Ok(true) => {}
         Err(error) if !policy.is_forced => anyhow::bail!(
             "node {node} is not restarted, because it does not say whether it runs containers: {error:#}\n\
@@ -282,7 +283,7 @@ pub(in crate::cluster) fn end_after_restarts(description: &Description) {
 }
 
 /// Whether the node with this HTTP port takes part in scheduling. The answer needs no majority.
-fn has_joined(port: u16, timeout: Duration) -> anyhow::Result<bool> {
+fn has_joined(port: SocketAddr, timeout: Duration) -> anyhow::Result<bool> {
     match client::request(port, "/v1/schedule", None, timeout)? {
         (200, text) => Ok(serde_json::from_str::<Value>(&text)?["joined"] == true),
         // The first release has no scheduler.

@@ -66,6 +66,9 @@ pub(super) fn files(plan: &Plan, image: &[u8]) -> anyhow::Result<Files> {
             Tool::Systemd => add(&folder, systemd::files(plan, node)),
             Tool::Nomad => add(&folder, nomad::files(plan, node)?),
             Tool::Kubevirt => add(KUBEVIRT.as_ref(), kubevirt::files(plan, node)?),
+            Tool::Proxmox | Tool::Firecracker | Tool::Cloud => {
+                anyhow::bail!("this tool takes no hosts")
+            }
         }
     }
     if plan.layout.tool == Tool::Kubevirt {

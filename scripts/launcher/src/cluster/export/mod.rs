@@ -6,11 +6,14 @@
 //!
 //! The folder of an export has `state`, with the cluster's identity and secrets, and a folder for each host
 //! in `hosts`. Exporting again writes the same files, but never a second disk for a node.
+//!
+//! Nodes that need no network of their own take the much shorter way through `machines`.
 
 mod bundle;
 mod kubevirt;
 mod layout;
 mod libvirt;
+mod machines;
 mod nomad;
 mod options;
 mod origin;
@@ -39,7 +42,7 @@ use plan::Plan;
 /// The arguments of `export`.
 #[derive(Debug, clap::Args)]
 pub struct Request {
-    /// libvirt, systemd, nomad or kubevirt
+    /// With --node: proxmox, libvirt, firecracker or cloud. With --host: libvirt, systemd, nomad or kubevirt
     pub(super) tool: Tool,
     /// The folder of the export
     #[arg(value_name = "DIR", value_parser = named_path())]
@@ -47,6 +50,8 @@ pub struct Request {
     /// All options, once [`run`] has merged them.
     #[arg(skip)]
     pub(super) options: up::Options,
+    #[command(flatten)]
+    machines: machines::Options,
     #[command(flatten)]
     hosts: Options,
     #[command(flatten)]
@@ -81,13 +86,18 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
     options.export = request.hosts.clone().or(options.export);
     let request = &Request { options, ..request };
     up::check(&request.options).map_err(anyhow::Error::msg)?;
+    if !request.tool.takes_hosts() || !request.machines.addresses.is_empty() {
+        without_effect(&Description::example(""), &request.options)
+            .iter()
+            .for_each(|it| eprintln!("warning: {it}"));
+        return machines::run(&local, request);
+    }
+    ensure!(super::remote::current().is_none(), "a remote cluster gets new nodes with --node");
+    ensure!(request.machines.bridge.is_none(), "--bridge needs --node");
     let folder = super::absolute(&request.folder)?;
     let is_new = !folder.exists();
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
-    let _lock =
-        Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock).map_err(|_| {
-            anyhow::anyhow!("another command is changing this export; retry when it has finished")
-        })?;
+    let _lock = lock(&folder)?;
     interrupt::watch()?;
     let plan = write(local, &folder, request).inspect_err(|_| {
         if is_new {
@@ -103,6 +113,12 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
         false => write!(std::io::stdout(), "{}", report::to_text(&plan, &folder, &request.folder))?,
     }
     Ok(())
+}
+
+fn lock(folder: &Path) -> anyhow::Result<Flock<File>> {
+    Flock::lock(File::open(folder)?, FlockArg::LockExclusiveNonblock).map_err(|_| {
+        anyhow::anyhow!("another command is changing this export; retry when it has finished")
+    })
 }
 
 /// Nothing changes until the files for all hosts are known.

@@ -14,6 +14,9 @@ pub(in crate::cluster) enum Tool {
     Systemd,
     Nomad,
     Kubevirt,
+    Proxmox,
+    Firecracker,
+    Cloud,
 }
 
 impl Tool {
@@ -23,7 +26,20 @@ impl Tool {
             Tool::Systemd => "systemd",
             Tool::Nomad => "nomad",
             Tool::Kubevirt => "kubevirt",
+            Tool::Proxmox => "proxmox",
+            Tool::Firecracker => "firecracker",
+            Tool::Cloud => "cloud",
         }
+    }
+
+    /// Whether it can be used with `--host`.
+    pub(super) fn takes_hosts(self) -> bool {
+        !matches!(self, Tool::Proxmox | Tool::Firecracker | Tool::Cloud)
+    }
+
+    /// Whether it can be used with `--node`.
+    pub(super) fn takes_addresses(self) -> bool {
+        self == Tool::Libvirt || !self.takes_hosts()
     }
 }
 

@@ -237,14 +237,26 @@ fn check(cluster: &Description, layout: &Layout) -> anyhow::Result<()> {
         options.client_bridge.is_some() == options.client_net.is_some(),
         "--client-bridge and --client-net need each other"
     );
-    let is_device = |name: &String| {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        name.len() <= 15 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_plain)
-    };
+    ensure!(options.client_bridge.as_deref().is_none_or(is_device), DEVICE_RULE);
+    let disk_dir = cluster.disk_dir.as_ref().map_or(Some(""), |folder| folder.to_str());
     ensure!(
-        options.client_bridge.iter().all(is_device),
-        "the name of a bridge has 1 to 15 letters, digits, '-', '_' and '.'"
+        disk_dir.is_some_and(|folder| !folder.contains(char::is_control)),
+        "--disk-dir must be text without control characters"
     );
+    check_reach(cluster)
+}
+
+/// What [`is_device`] checks.
+pub(super) const DEVICE_RULE: &str =
+    "the name of a bridge has 1 to 15 letters, digits, '-', '_' and '.'";
+
+pub(super) fn is_device(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    name.len() <= 15 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_plain)
+}
+
+/// Checks that the nodes need nothing on this computer.
+pub(super) fn check_reach(cluster: &Description) -> anyhow::Result<()> {
     let collector = cluster.otlp.as_deref().and_then(Collector::parse);
     ensure!(
         !collector.is_some_and(|collector| collector.is_on_host()),
@@ -255,11 +267,6 @@ fn check(cluster: &Description, layout: &Layout) -> anyhow::Result<()> {
         !cluster.dns.is_some_and(|server| server.ip().is_loopback()),
         "exported nodes cannot reach a DNS server on 127.0.0.1; give --dns an address that they reach, or \
          use --dns host for none"
-    );
-    let disk_dir = cluster.disk_dir.as_ref().map_or(Some(""), |folder| folder.to_str());
-    ensure!(
-        disk_dir.is_some_and(|folder| !folder.contains(char::is_control)),
-        "--disk-dir must be text without control characters"
     );
     Ok(())
 }

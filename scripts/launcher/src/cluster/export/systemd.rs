@@ -40,12 +40,12 @@ fn network_name(plan: &Plan) -> String {
 pub(super) fn network(plan: &Plan) -> File {
     let (name, script) = (&plan.cluster.name, plan.path("host"));
     let (after, stop) = match plan.layout.tool {
-        // At a shutdown, libvirt would wait for a power button that the nodes do not have, or save them.
+        // At a shutdown, libvirt may save the nodes, and those of the releases have no power button.
         Tool::Libvirt => (
             " libvirtd.service virtqemud.service libvirt-guests.service",
             format!("ExecStop={script} stop\n"),
         ),
-        Tool::Systemd | Tool::Nomad | Tool::Kubevirt => ("", String::new()),
+        _ => ("", String::new()),
     };
     let text = format!(
         "[Unit]

@@ -2,7 +2,7 @@
 //! that is taken, and gives it up to a cluster that needs it more.
 
 use std::fs;
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use gateway::Forward;
 
 use crate::cluster::api::Nodes;
 use crate::cluster::state::Description;
-use crate::cluster::{machine, ports, status};
+use crate::cluster::{machine, ports, remote, status};
 
 /// A machine that was just stopped releases it together with its other ports, which were checked before.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -58,13 +58,16 @@ impl Optional {
         (self.is_offered(description) && !self.marker(node).exists()).then_some(forward)
     }
 
-    /// The same as an address.
+    /// The same as an address, also for a remote cluster.
     pub(in crate::cluster) fn address(
         self,
         description: &Description,
         node: u16,
-    ) -> Option<String> {
-        self.forward(description, node).map(|forward| format!("127.0.0.1:{}", forward.host_port))
+    ) -> Option<SocketAddr> {
+        match remote::current() {
+            Some(remote) => remote.port(node, self.node_port),
+            None => Some(([127, 0, 0, 1], self.forward(description, node)?.host_port).into()),
+        }
     }
 
     /// Whether no program listens on the port of a node.
@@ -105,18 +108,11 @@ impl Optional {
 
 impl Nodes {
     /// The mesh port of the node that has served the latest request, or else that of another one that runs.
-    pub fn mesh_port(&self, description: &Description) -> Option<u16> {
-        let asked =
-            description.node_numbers().find(|it| description.http_port(*it) == self.latest());
+    pub fn mesh_port(&self, description: &Description) -> Option<SocketAddr> {
+        let asked = description.node_numbers().find(|it| description.http(*it) == self.latest());
         let others = std::iter::once_with(|| status::of(description)).flatten();
         let others = others.filter(|it| it.raft.is_some()).map(|it| it.node);
-        Some(
-            asked
-                .into_iter()
-                .chain(others)
-                .find_map(|node| MESH.forward(description, node))?
-                .host_port,
-        )
+        asked.into_iter().chain(others).find_map(|node| MESH.address(description, node))
     }
 }
 

@@ -7,7 +7,7 @@ use base::limits;
 use base::notation::Unit;
 use serde::Deserialize;
 
-use super::{DISK_MIB_MIN, NODES_MAX};
+use super::{DISK_MIB_MAX, DISK_MIB_MIN, MEMORY_MIB_MAX, MEMORY_MIB_MIN, NODES_MAX};
 use crate::arguments::{absolute_path, amount};
 use crate::cluster::export;
 use crate::cluster::state::{Clients, LedgerMembers, Machine, Net, Reads, Services};
@@ -165,12 +165,14 @@ pub(in crate::cluster) fn check_nodes(nodes: u16) -> Result<u16, String> {
 
 /// Checks the memory size.
 pub(in crate::cluster) fn check_memory(mib: u32) -> Result<u32, String> {
-    within(mib, 32..=32_768, || "the memory of a node must be 32 to 32768 MiB".into())
+    within(mib, MEMORY_MIB_MIN..=MEMORY_MIB_MAX, || {
+        "the memory of a node must be 32 to 32768 MiB".into()
+    })
 }
 
 /// Checks the disk size.
 pub(in crate::cluster) fn check_disk(mib: u32) -> Result<u32, String> {
-    within(mib, DISK_MIB_MIN..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
+    within(mib, DISK_MIB_MIN..=DISK_MIB_MAX, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 
 /// Checks the port base: no well-known ports, and room above for the HTTP, mesh and DNS ports.

@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 
-use super::record::{Phase, Record};
 use super::restart::{Restarts, pause};
 use crate::cluster::launch::Progress;
 
@@ -17,19 +16,23 @@ fn of(cluster: &Restarts<'_>, node: u16) -> anyhow::Result<Formats> {
     Ok(serde_json::from_str(&cluster.ask(node, "raft formats --json")?)?)
 }
 
-/// Lets all nodes use the formats of the new image, and waits until they do.
+/// Lets all nodes use the formats of the new image, and waits until they do. `begin` is told first whether
+/// there are new ones, which is also the result.
 ///
 /// # Errors
 /// If a node is not healthy, or does not enable them in time.
-pub(super) fn enable(cluster: &Restarts<'_>, record: &mut Record) -> anyhow::Result<()> {
+pub(super) fn enable(
+    cluster: &Restarts<'_>,
+    begin: &mut dyn FnMut(bool) -> anyhow::Result<()>,
+) -> anyhow::Result<bool> {
     cluster.check_all()?;
     let nodes = || cluster.description.node_numbers();
+    let mut are_new = false;
     for node in nodes() {
         let Formats { enabled, supported } = of(cluster, node)?;
-        record.has_new_formats |= enabled < supported;
+        are_new |= enabled < supported;
     }
-    record.phase = Phase::Enabling;
-    record.save()?;
+    begin(are_new)?;
     for node in nodes() {
         cluster.ask(node, "raft enable")?;
     }
@@ -44,5 +47,5 @@ pub(super) fn enable(cluster: &Restarts<'_>, record: &mut Record) -> anyhow::Res
             pause(&mut progress, "enabling the new formats")?;
         }
     }
-    Ok(())
+    Ok(are_new)
 }

@@ -5,6 +5,7 @@
 
 mod formats;
 mod record;
+mod remote;
 mod restart;
 
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ use crate::arguments::{absolute_path, timeout};
 use crate::{image, interrupt, script};
 pub(super) use record::{HOLD_KEY, for_node, remove_unused_images};
 use record::{Phase, Record};
-use restart::Restarts;
+use restart::{Before, Restarts};
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
@@ -57,6 +58,13 @@ enum Outcome {
     RolledBack,
 }
 
+/// What the command has done.
+struct Report {
+    outcome: Outcome,
+    restarted: Vec<u16>,
+    has_new_formats: bool,
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -67,13 +75,19 @@ pub fn run(folder: Folder, options: &Options) -> anyhow::Result<()> {
     drain::end_after_restarts(&description);
     let timeout = options.timeout_s.map_or(READY_TIMEOUT, Duration::from_secs);
     let cluster = Restarts { description: &description, policy: options.policy, timeout };
+    if super::remote::current().is_some() {
+        return remote::run(&cluster, options)?.print(&description.name, options.is_json);
+    }
     let mut upgrade = Upgrade { folder: &folder, cluster, options, restarted: Vec::new() };
     let result = if options.is_rollback { upgrade.back() } else { upgrade.forward() };
     let outcome = result.map_err(|error| match notice() {
         Some(notice) => anyhow::anyhow!("{error:#}\n{notice}"),
         None => error,
     })?;
-    upgrade.report(outcome)
+    let record = Record::load()?.filter(|_| outcome != Outcome::Unchanged);
+    let has_new_formats = record.is_some_and(|record| record.has_new_formats);
+    Report { outcome, restarted: upgrade.restarted, has_new_formats }
+        .print(&description.name, options.is_json)
 }
 
 /// What to do about an upgrade that is not finished, if there is one.
@@ -124,7 +138,11 @@ impl Upgrade<'_> {
         if self.options.holds && record.phase == Phase::Replacing {
             return Ok(Outcome::Held);
         }
-        formats::enable(&self.cluster, &mut record)?;
+        formats::enable(&self.cluster, &mut |are_new| {
+            (record.phase, record.has_new_formats) =
+                (Phase::Enabling, record.has_new_formats || are_new);
+            record.save()
+        })?;
         self.adopt(&record.source, &record.new)?;
         Record { phase: Phase::Done, ..record }.save()?;
         Ok(Outcome::Upgraded)
@@ -199,8 +217,9 @@ impl Upgrade<'_> {
             children.push((node, self.cluster.start(node)?));
         }
         for (node, child) in children {
-            self.cluster.wait(node, child, None, false)?;
-            self.note_restart(node, Direction::Back, None);
+            self.cluster.wait(node, child, Before::default())?;
+            Direction::Back.note_restart(node, None);
+            self.restarted.push(node);
         }
         Ok(())
     }
@@ -215,14 +234,21 @@ impl Upgrade<'_> {
             self.cluster.check_all()?;
             let node = *left.iter().find(|node| !self.cluster.leads(**node)).unwrap_or(first);
             let progress = Progress::new();
-            let comeback =
-                self.cluster.roll(node, done.first().copied(), &mut || to.record(record, node))?;
+            let comeback = self.cluster.roll(node, done.first().copied(), &mut |before| {
+                self.cluster.stop(node)?;
+                to.record(record, node)?;
+                Ok(self
+                    .cluster
+                    .start(node)
+                    .and_then(|child| self.cluster.wait(node, child, before)))
+            })?;
             if let Err(error) = comeback {
                 // An interrupt leaves the node as it is.
                 interrupt::check()?;
                 return Err(self.undo(record, node, to, &error));
             }
-            self.note_restart(node, to, Some(progress.elapsed()));
+            to.note_restart(node, Some(progress.elapsed()));
+            self.restarted.push(node);
         }
     }
 
@@ -245,7 +271,7 @@ impl Upgrade<'_> {
         let mut undo = || {
             self.cluster.stop(node)?;
             to.opposite().record(record, node)?;
-            self.cluster.wait(node, self.cluster.start(node)?, None, false)?;
+            self.cluster.wait(node, self.cluster.start(node)?, Before::default())?;
             if record.upgraded.is_empty() {
                 Record::remove()?;
             }
@@ -258,28 +284,22 @@ impl Upgrade<'_> {
         }
     }
 
-    fn note_restart(&mut self, node: u16, to: Direction, took: Option<Duration>) {
-        let took = took.map(|took| format!(" ({:.1} s)", took.as_secs_f64())).unwrap_or_default();
-        eprintln!("node {node} is healthy with the {} image{took}", to.image());
-        self.restarted.push(node);
-    }
-
     /// Makes an image that of the cluster: the original, or its copy if that has changed.
     fn adopt(&self, original: &Path, copy: &Path) -> anyhow::Result<()> {
         let is_same = fs::read(original).is_ok_and(|content| booted::path_of(&content) == copy);
         let image = std::path::absolute(if is_same { original } else { copy })?;
         self.folder.save(&Description { image, ..self.cluster.description.clone() })
     }
+}
 
-    fn report(&self, outcome: Outcome) -> anyhow::Result<()> {
-        let record = Record::load()?.filter(|_| outcome != Outcome::Unchanged);
-        let has_new_formats = record.as_ref().is_some_and(|record| record.has_new_formats);
-        let name = &self.cluster.description.name;
+impl Report {
+    fn print(&self, name: &str, is_json: bool) -> anyhow::Result<()> {
+        let Report { outcome, has_new_formats, .. } = *self;
         let (result, text) = match outcome {
             Outcome::Unchanged => {
                 ("unchanged", format!("all nodes of cluster '{name}' already run this image"))
             }
-            Outcome::Held => ("held", notice().unwrap_or_default()),
+            Outcome::Held => ("held", notice().unwrap_or_else(remote::notice)),
             Outcome::RolledBack => {
                 ("rolled_back", format!("cluster '{name}' runs its old image again"))
             }
@@ -296,7 +316,7 @@ impl Upgrade<'_> {
             "restarted": self.restarted,
             "has_new_formats": has_new_formats,
         });
-        Ok(writeln!(stdout(), "{}", if self.options.is_json { report.to_string() } else { text })?)
+        Ok(writeln!(stdout(), "{}", if is_json { report.to_string() } else { text })?)
     }
 }
 
@@ -316,6 +336,11 @@ impl Direction {
         if self == Direction::Forward { "new" } else { "old" }
     }
 
+    fn note_restart(self, node: u16, took: Option<Duration>) {
+        let took = took.map(|took| format!(" ({:.1} s)", took.as_secs_f64())).unwrap_or_default();
+        eprintln!("node {node} is healthy with the {} image{took}", self.image());
+    }
+
     /// Saves that a node boots this image from now on.
     fn record(self, record: &mut Record, node: u16) -> anyhow::Result<()> {
         match self {
@@ -328,6 +353,11 @@ impl Direction {
 
 /// Keeps a copy of an image, unless it is clear that no node could boot it.
 fn keep_checked(image: &Path) -> anyhow::Result<PathBuf> {
+    check_is_image(image)?;
+    booted::keep(image)
+}
+
+pub(super) fn check_is_image(image: &Path) -> anyhow::Result<()> {
     let path = image.display();
     anyhow::ensure!(image.is_file(), "there is no image at {path}");
     let mut magic = [0; 4];
@@ -335,7 +365,7 @@ fn keep_checked(image: &Path) -> anyhow::Result<PathBuf> {
         fs::File::open(image).and_then(|mut file| std::io::Read::read(&mut file, &mut magic));
     read.with_context(|| format!("cannot read {path}"))?;
     anyhow::ensure!(magic == *b"\x7fELF", "{path} is not an image: it is not an ELF file");
-    booted::keep(image)
+    Ok(())
 }
 
 /// Says in advance what this upgrade cannot guarantee.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::cluster::containers::{DrainPolicy, drain};
 use crate::cluster::launch::{self, Progress};
 use crate::cluster::state::Description;
-use crate::cluster::{client, console, is_running, machine, network, starts, status};
+use crate::cluster::{client, console, is_running, network, starts, status};
 use crate::{interrupt, script};
 
 /// A restarted node has proved healthy when it has been so for this long.
@@ -29,9 +29,18 @@ pub(super) struct Restarts<'a> {
     pub(super) timeout: Duration,
 }
 
+/// What a node has had before a restart, and must have again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Before {
+    /// Its commit index.
+    committed: Option<u64>,
+    /// Whether it has voted in the ledger.
+    had_ledger: bool,
+}
+
 impl Restarts<'_> {
     fn raft(&self, node: u16) -> Option<Value> {
-        client::raft_status(self.description.http_port(node)).ok()
+        client::raft_status(self.description.http(node)).ok()
     }
 
     pub(super) fn leads(&self, node: u16) -> bool {
@@ -40,7 +49,7 @@ impl Restarts<'_> {
 
     /// Whether the node votes in the ledger.
     fn keeps_ledger(&self, node: u16) -> bool {
-        let ledger = client::page(self.description.http_port(node), "/v1/ledger");
+        let ledger = client::page(self.description.http(node), "/v1/ledger");
         ledger.is_ok_and(|ledger| ledger["state"] == "primary" || ledger["state"] == "backup")
     }
 
@@ -63,17 +72,16 @@ impl Restarts<'_> {
             };
             anyhow::ensure!(
                 is_running(node) && progress.elapsed() < OTHERS_TIMEOUT,
-                "{problem}\nAll nodes must be healthy. Start them with '{}', or remove one that is lost \
+                "{problem}\nAll nodes must be healthy. Start them {}, or remove one that is lost \
                  with '{}'",
-                script::on_this_cluster("up"),
+                script::starting(),
                 script::on_this_cluster(&format!("remove {node}"))
             );
             pause(&mut progress, &problem)?;
         }
     }
 
-    /// Takes a healthy node out of service, calls `replace` while it is stopped, and brings it back. If it
-    /// leads, the `successor` takes over.
+    /// Takes a healthy node out of service, and calls `restart`. If it leads, the `successor` takes over.
     ///
     /// # Errors
     /// If it cannot be stopped safely. The inner result says whether it has come back.
@@ -81,7 +89,7 @@ impl Restarts<'_> {
         &self,
         node: u16,
         successor: Option<u16>,
-        replace: &mut dyn FnMut() -> anyhow::Result<()>,
+        restart: &mut dyn FnMut(Before) -> anyhow::Result<anyhow::Result<()>>,
     ) -> anyhow::Result<anyhow::Result<()>> {
         let had_ledger = self.keeps_ledger(node);
         drain::during(self.description, node, self.policy, &mut || {
@@ -90,10 +98,7 @@ impl Restarts<'_> {
             }
             let committed = self.raft(node).and_then(|raft| raft["commit_index"].as_u64());
             interrupt::check()?;
-            self.stop(node)?;
-            replace()?;
-            let started = self.start(node);
-            Ok(started.and_then(|child| self.wait(node, child, committed, had_ledger)))
+            restart(Before { committed, had_ledger })
         })
     }
 
@@ -108,7 +113,7 @@ impl Restarts<'_> {
             );
             if asked_at.is_none_or(|at| now - at >= TRANSFER_AGAIN) {
                 // It is refused while another transfer is in progress, and the loop asks again.
-                console::run(&machine::serial_socket(node), &format!("raft transfer {successor}"))?;
+                console::on_node(node, &format!("raft transfer {successor}"))?;
                 asked_at = Some(now);
             }
             pause(
@@ -134,23 +139,27 @@ impl Restarts<'_> {
         launch::start_node(self.description, node)
     }
 
-    /// Waits until a node that was started has proved healthy, has applied the entries that were `committed`,
-    /// and votes in the ledger if it did before.
-    pub(super) fn wait(
+    /// Waits until a node whose machine is this process has proved healthy.
+    pub(super) fn wait(&self, node: u16, child: Child, before: Before) -> anyhow::Result<()> {
+        let mut children = [(node, child)];
+        self.wait_until(node, before, &mut || launch::check_machines(&mut children).map(|()| true))
+    }
+
+    /// Waits until a node `has_started`, has proved healthy, and has what it had before.
+    pub(super) fn wait_until(
         &self,
         node: u16,
-        child: Child,
-        committed: Option<u64>,
-        had_ledger: bool,
+        Before { committed, had_ledger }: Before,
+        has_started: &mut dyn FnMut() -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let (mut progress, mut children) = (Progress::new(), [(node, child)]);
-        let mut healthy_since = None;
+        let (mut progress, mut healthy_since) = (Progress::new(), None);
         loop {
-            launch::check_machines(&mut children)?;
+            let has_started = has_started()?;
             let status = status::of_one(self.description, node);
             anyhow::ensure!(!status.health.is_out(), status.health.sentence(node));
             let applied = status.raft.and_then(|raft| raft["last_applied"].as_u64());
             let problem = match status.health.name.as_str() {
+                _ if !has_started => format!("node {node} has not started"),
                 "healthy" if applied < committed => format!("node {node} is catching up"),
                 "healthy" if had_ledger && !self.keeps_ledger(node) => {
                     format!("node {node} does not vote in the ledger")
@@ -174,7 +183,7 @@ impl Restarts<'_> {
 
     /// Runs a shell command on a node.
     pub(super) fn ask(&self, node: u16, command: &str) -> anyhow::Result<String> {
-        let answer = console::run(&machine::serial_socket(node), command)
+        let answer = console::on_node(node, command)
             .with_context(|| format!("node {node} does not answer '{command}'"))?;
         anyhow::ensure!(answer.status == 0, "node {node}: {}", answer.output.trim());
         Ok(answer.output)

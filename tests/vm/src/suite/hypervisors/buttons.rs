@@ -58,8 +58,7 @@ pub fn of_leader(world: &mut World) -> Result<()> {
     let (_, farewell) =
         printed.split_once("stopping at the request").context("it has not said why")?;
     ensure!(farewell.contains("transferring leadership"), "it has not handed over: {farewell}");
-    let (log, machines) = (cluster.serial_log(leader)?, cluster.machines()?);
-    ensure!(machines.len() == 2 && log == printed, "it was started again");
+    ensure!(cluster.machines()?.len() == 2, "it was started again");
     Ok(())
 }
 

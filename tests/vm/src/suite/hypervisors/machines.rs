@@ -5,8 +5,10 @@ use std::fs::{self, File};
 use anyhow::{Result, ensure};
 use harness::resp;
 
+use launcher::cluster::machine::EXIT_DEVICE;
+
 use super::lone::{Lone, Model};
-use super::{EXIT_DEVICE, Q35, World, status_after};
+use super::{Q35, World, status_after};
 use crate::qmp;
 use crate::suite::sizes;
 
@@ -19,7 +21,7 @@ const PORTABLE: [&str; 3] = [
 
 /// Checks that the node stops for lack of a device, and says why.
 fn expect_refusal(cluster: &harness::Cluster, model: Model<'_>, reason: &str) -> Result<()> {
-    let options = &format!("{} {EXIT_DEVICE}", model.options);
+    let options = &format!("{} -device {EXIT_DEVICE}", model.options);
     let mut machine = Lone::start(cluster, Model { options, ..model })?;
     machine.expect_end(status_after(17))?;
     ensure!(machine.printed().contains(reason), "not '{reason}': {}", machine.printed());

@@ -1,11 +1,15 @@
 //! What other hypervisors do differently, as far as QEMU can imitate it: see docs/hypervisors.md.
 
+pub mod boot_disk;
 pub mod buttons;
+mod guest;
 pub mod kvm;
 mod lone;
 pub mod machines;
 pub mod paths;
+pub mod routed;
 mod saved;
+mod site;
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -27,7 +31,6 @@ const Q35: Model<'_> =
     Model { board: "q35", options: "", words: "", devices: "", disk: "", clients: "" };
 /// Neither ACPI nor a real-time clock.
 const BARE: Model<'_> = Model { board: "microvm,acpi=off,rtc=off", ..Q35 };
-const EXIT_DEVICE: &str = "-device isa-debug-exit,iobase=0xf4,iosize=0x04";
 const LARGE_SECTORS: &str = ",logical_block_size=4096,physical_block_size=4096";
 /// The first key pair of RFC 8032, section 7.1.
 const SECRET_KEY: &str = "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60";

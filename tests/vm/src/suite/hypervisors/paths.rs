@@ -12,10 +12,10 @@ use super::{Q35, World};
 use crate::suite::{NODES, require};
 
 /// A network namespace, which is removed on drop.
-struct Namespace(Bridge, String);
+pub struct Namespace(pub Bridge, pub String);
 
 impl Namespace {
-    fn make(name: String) -> Result<Namespace> {
+    pub fn make(name: String) -> Result<Namespace> {
         Ok(Namespace(Bridge::make(&name)?, name))
     }
 }
@@ -27,7 +27,7 @@ impl Drop for Namespace {
 }
 
 /// Runs `ip` in a namespace, once for each part between semicolons.
-fn ip(namespace: &str, commands: &str) -> Result<()> {
+pub fn ip(namespace: &str, commands: &str) -> Result<()> {
     for command in commands.split(';') {
         println!("$ ip -n {namespace} {command}");
         program::run(Command::new("ip").args(["-n", namespace]).args(command.split_whitespace()))?;
@@ -35,7 +35,7 @@ fn ip(namespace: &str, commands: &str) -> Result<()> {
     Ok(())
 }
 
-fn require_bridges() -> Result<()> {
+pub fn require_bridges() -> Result<()> {
     require(Bridge::obstacle().is_none(), "root, TAP devices and the command 'ip'")
 }
 

@@ -1,0 +1,44 @@
+//! `context`: names for clusters that run elsewhere.
+
+use launcher::cluster::remote::contexts;
+use launcher::program::UsageError;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Request {
+    /// list (default); add, with --endpoint; use, for all later commands; unset; or remove
+    action: Option<Action>,
+    /// The context
+    #[arg(value_name = "NAME")]
+    subject: Option<String>,
+    /// Print the list as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Action {
+    List,
+    Add,
+    Use,
+    Unset,
+    Remove,
+}
+
+impl Request {
+    /// Whether it asks the cluster of `--endpoint`.
+    pub(crate) fn connects(&self) -> bool {
+        self.action == Some(Action::Add)
+    }
+
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        match (self.action.unwrap_or(Action::List), self.subject.as_deref()) {
+            (Action::List, None) => contexts::list(self.is_json),
+            (Action::Unset, None) => contexts::set_in_use(None),
+            (Action::Add, Some(name)) => contexts::add(name),
+            (Action::Use, Some(name)) => contexts::set_in_use(Some(name)),
+            (Action::Remove, Some(name)) => contexts::remove(name),
+            (_, Some(_)) => Err(UsageError("'list' and 'unset' take no name".into()).into()),
+            (_, None) => Err(UsageError("the name of the context is missing".into()).into()),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Machines in different subnets that are configured by NoCloud alone, and operated from a laptop.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::threads::{self, Stop};
+use harness::{program, resp, wait};
+use launcher::clock;
+
+use super::World;
+use super::guest::{BIOS, BLK, BOOTS_WITHIN, SCSI, UEFI, require_uefi};
+use super::lone::IMAGE;
+use super::site::Site;
+use crate::suite::{NODES, SERVER, require_guests};
+
+const MODELS: [(&str, &str); 4] = [(BIOS, BLK), (UEFI, SCSI), (BIOS, SCSI), (UEFI, BLK)];
+/// Each value takes several packets.
+const VALUE_BYTES: usize = 3_000;
+
+fn found(world: &mut World) -> Result<Site> {
+    require_uefi()?;
+    require_guests()?;
+    let mut site = Site::new(world)?;
+    site.export(&NODES)?;
+    for node in NODES {
+        site.install(node, "export", node)?;
+        start(&mut site, node)?;
+    }
+    site.await_health(&NODES)?;
+    Ok(site)
+}
+
+fn start(site: &mut Site, node: u16) -> Result<()> {
+    site.start(node, MODELS[usize::from(node) - 1])
+}
+
+fn connect(site: &Site, node: u16) -> Result<redis::Connection> {
+    let client = redis::Client::open(format!("redis://{}", site.address(node)))?;
+    let connection =
+        site.on_laptop(|| Ok(client.get_connection_with_timeout(Duration::from_secs(1))?))?;
+    connection.set_read_timeout(Some(Duration::from_secs(3)))?;
+    Ok(connection)
+}
+
+/// Runs an event while a client writes through any node. Then every node must have what was acknowledged.
+fn under_load(site: &Site, name: &str, event: impl FnOnce() -> Result<()>) -> Result<()> {
+    let value = |number: usize| format!("{number:VALUE_BYTES$}");
+    let write = |(), stop: &Stop| {
+        let (mut count, mut last, mut gap) = (0, clock::now(), Duration::ZERO);
+        for node in site.guests.keys().cycle().take_while(|_| !stop.is_set()) {
+            let Ok(mut connection) = connect(site, *node) else { continue };
+            while !stop.is_set()
+                && resp::set(&mut connection, &format!("{name}:{count}"), &value(count)).is_ok()
+            {
+                (count, gap, last) = (count + 1, gap.max(last.elapsed()), clock::now());
+                wait::sleep(Duration::from_millis(20))?;
+            }
+        }
+        println!("{name}: {count} writes, with a gap of at most {gap:?}");
+        Ok(count)
+    };
+    let count = threads::during([()], write, || {
+        event().and_then(|()| wait::sleep(Duration::from_secs(1)))
+    })?
+    .1[0];
+    ensure!(count > 0, "nothing was written");
+    for node in site.guests.keys() {
+        let mut connection = connect(site, *node)?;
+        for number in 0..count {
+            let found = resp::get(&mut connection, &format!("{name}:{number}"))?;
+            ensure!(found == Some(value(number)), "node {node} lacks write {number} of '{name}'");
+        }
+    }
+    Ok(())
+}
+
+/// The life of a cluster.
+pub fn operated(world: &mut World) -> Result<()> {
+    let mut site = found(world)?;
+    under_load(&site, "work", || work(&site))?;
+    site.expect(&["logs", "2"], true, "has an MTU of 1400")?;
+    change_address(&mut site)?;
+    under_load(&site, "upgrade", || upgrade(&site))?;
+    under_load(&site, "broken", || upgrade_to_broken(&site))?;
+    replace(&mut site)?;
+    site.expect(&["sh", "4", "kv get work:0"], true, " 0")?;
+    serves_pages(&site, 4)
+}
+
+fn work(site: &Site) -> Result<()> {
+    site.expect(&["sh", "1", "ledger append first"], true, "")?;
+    site.expect(&["run", SERVER, "--name", "web", "--port", "8080"], true, "is running")?;
+    fs::write(site.path("mesh.toml"), "[instances.outside]\na.address = '198.51.100.2:81'\n")?;
+    site.expect(&["apply", &site.path("mesh.toml")], true, "outside")?;
+    site.expect(&["get"], true, "198.51.100.2:81")?;
+    let replicas: serde_json::Value =
+        serde_json::from_str(&site.expect(&["ps", "--json"], true, "web")?)?;
+    let other =
+        (replicas["replicas"][0]["node"].as_u64().context("no replica")? % 3 + 1).to_string();
+    site.expect(&["migrate", "web", "--to", &other], true, "")?;
+    site.expect(&["drain", &other], true, "drained")?;
+    site.expect(&["drain", &other, "--undo"], true, "takes replicas")?;
+    site.expect(&["trace"], true, "")?;
+    site.expect(&["backup", &site.path("backup")], true, "wrote and verified")?;
+    serves_pages(site, 1)
+}
+
+fn serves_pages(site: &Site, node: u16) -> Result<()> {
+    let url = format!("http://{}:8080/", site.address(node));
+    let get = || {
+        program::run(Command::new("curl").args([
+            "-fsSm3",
+            "--noproxy",
+            "*",
+            "-H",
+            "Host: web",
+            &url,
+        ]))
+    };
+    wait::retry("the container answers", BOOTS_WITHIN, || site.on_laptop(get)).map(drop)
+}
+
+/// The leader loses power, and returns with another address.
+fn change_address(site: &mut Site) -> Result<()> {
+    let leader = site.await_health(&NODES)?["leader"].as_u64().context("no leader")?.try_into()?;
+    site.renumber(leader, 20)?;
+    start(site, leader)?;
+    under_load(site, "address", || site.await_health(&NODES).map(drop))?;
+    site.expect(&["status"], true, &format!("10.{leader}.0.20:6379")).map(drop)
+}
+
+fn upgrade(site: &Site) -> Result<()> {
+    let new = site.path("new");
+    fs::write(&new, [fs::read(IMAGE)?, b"new".to_vec()].concat())?;
+    site.expect(&["upgrade", "--rollback"], false, "no upgrade to roll back")?;
+    site.expect(&["upgrade", "--image", &new, "--hold"], true, "not finished")?;
+    site.expect(&["upgrade", "--rollback"], true, "old image again")?;
+    site.expect(&["upgrade", "--image", &new], true, "upgraded")?;
+    site.expect(&["upgrade", "--image", &new], true, "already run")?;
+    serves_pages(site, 1)
+}
+
+/// An image that the loader refuses, one that crashes at once, and one that refuses the node's settings.
+fn upgrade_to_broken(site: &Site) -> Result<()> {
+    let image = fs::read(IMAGE)?;
+    let replaced = |old: &[u8], new: &[u8]| {
+        let mut image = image.clone();
+        let places = Vec::from_iter((0..image.len()).filter(|at| image[*at..].starts_with(old)));
+        places.iter().for_each(|at| image[*at..][..new.len()].copy_from_slice(new));
+        image
+    };
+    let magic = 0xe852_50d6_u32.to_le_bytes();
+    // The entry point follows the last tag of the header; `ud2` takes the place of its first instruction.
+    let crashing = replaced(&[8, 0, 0, 0, 0xbd, 1, 0, 0, 0, 0xeb], &[8, 0, 0, 0, 0x0f, 0x0b]);
+    for broken in [replaced(&magic, &[0]), crashing, replaced(b" network boot", b" netw0rk")] {
+        ensure!(broken != image, "the image is not broken");
+        fs::write(site.path("broken"), broken)?;
+        site.expect(
+            &["upgrade", "--image", &site.path("broken")],
+            false,
+            "runs the old image again",
+        )?;
+        site.await_health(&NODES)?;
+    }
+    site.expect(&["upgrade", "--image", &site.path("new")], true, "already run").map(drop)
+}
+
+/// Node 3 loses its disk. It is refused, and node 4 takes its place.
+fn replace(site: &mut Site) -> Result<()> {
+    site.guests.remove(&3);
+    site.install(3, "export", 3)?;
+    start(site, 3)?;
+    site.guests[&3].expect("coterie remove")?;
+    site.guests.remove(&3);
+    let words = ["export", "cloud", &site.path("more"), "--node", "node4.test", "--image", IMAGE];
+    site.expect(&words, true, "node-4")?;
+    site.install(4, "more", 4)?;
+    start(site, 4)?;
+    under_load(site, "replace", || {
+        site.expect(&["remove", "3"], true, "removed node 3")?;
+        site.await_health(&[1, 2, 4]).map(drop)
+    })?;
+    site.expect(&["sh", "4", "ledger append second"], true, "").map(drop)
+}
+
+/// The backup of a local cluster goes through a pipe into an empty one.
+pub fn restored(world: &mut World) -> Result<()> {
+    let old = world.boot(&[])?;
+    let value = "x".repeat(200_000);
+    (0..20).try_for_each(|key| old.write(1, &key.to_string(), &value))?;
+    old.append(1, "entry")?;
+    old.run(&["run", SERVER, "--name", "web", "--port", "8080"])?;
+    let file = world.folder.join("backup");
+    ensure!(
+        old.command(&["backup", "-"]).stdout(File::create(&file)?).status()?.success(),
+        "no backup"
+    );
+    old.run(&["down"])?;
+
+    let mut site = found(world)?;
+    let name = file.to_string_lossy();
+    site.expect(&["sh", "1", "kv set a b"], true, "")?;
+    site.expect(&["restore", &name], false, "only restored into an empty cluster")?;
+    redis::cmd("DEL").arg("a").exec(&mut connect(&site, 1)?)?;
+    // The first attempt is killed while it writes.
+    let first =
+        harness::Program(site.on_laptop(|| Ok(site.command(&["restore", &name]).spawn()?))?);
+    site.guests[&3].expect("the disk is seized")?;
+    wait::sleep(Duration::from_millis(500))?;
+    drop(first);
+    site.on_laptop(|| program::run(site.command(&["restore", "-"]).stdin(File::open(&file)?)))?;
+    NODES.into_iter().try_for_each(|node| start(&mut site, node))?;
+    site.await_health(&NODES)?;
+    for (key, node) in (0..20).zip(NODES.into_iter().cycle()) {
+        ensure!(
+            resp::get(&mut connect(&site, node)?, &key.to_string())?.as_ref() == Some(&value),
+            "key {key}"
+        );
+    }
+    serves_pages(&site, 2)?;
+    ensure!(
+        resp::append(&mut connect(&site, 3)?, "later")? == 2,
+        "the ledger does not begin with the link"
+    );
+    site.expect(&["restore", &name], false, "only restored into an empty cluster").map(drop)
+}

@@ -1,0 +1,188 @@
+//! A Linux router with dnsmasq, a subnet for each machine, and a laptop that knows nothing but the token.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::{Program, program, wait};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use super::World;
+use super::guest::{BOOTS_WITHIN, Guest};
+use super::lone::IMAGE;
+use super::paths::{Namespace, ip, require_bridges};
+use crate::suite::require;
+
+const SUBNETS: u16 = 4;
+
+/// Machine N is in subnet N, and has the name `nodeN.test`.
+pub struct Site {
+    pub guests: BTreeMap<u16, Guest>,
+    dnsmasq: Program,
+    /// The last byte of each machine's address.
+    hosts: BTreeMap<u16, u8>,
+    router: Namespace,
+    laptop: Namespace,
+    pub folder: PathBuf,
+}
+
+impl Site {
+    pub fn new(world: &mut World) -> Result<Site> {
+        require_bridges()?;
+        require(program::is_installed("dnsmasq"), "dnsmasq (scripts/setup --hosts)")?;
+        let cluster = world.cluster()?;
+        let folder = cluster.folder();
+        fs::create_dir_all(&folder)?;
+        let router = Namespace::make(format!("{}-router", cluster.name))?;
+        let laptop = Namespace::make(format!("{}-laptop", cluster.name))?;
+        ip(&router.1, &format!("link add far type veth peer name eth netns {}", laptop.1))?;
+        ip(&router.1, "address add 198.51.100.1/24 dev far; link set far up; link set lo up")?;
+        ip(
+            &laptop.1,
+            "address add 198.51.100.2/24 dev eth; link set eth up; route add default via 198.51.100.1",
+        )?;
+        router.0.within(|| Ok(fs::write("/proc/sys/net/ipv4/ip_forward", "1")?))?;
+        let mut command = Command::new("dnsmasq");
+        let options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --no-ping --domain=test \
+            --local=/test/ --dhcp-authoritative --dhcp-leasefile=leases --dhcp-hostsfile=hosts --log-dhcp";
+        command.args(options.split_whitespace()).current_dir(&folder);
+        for net in 1..=SUBNETS {
+            let device = format!("tuntap add net{net} mode tap; link set net{net} mtu 1400 up");
+            ip(&router.1, &format!("{device}; address add 10.{net}.0.1/24 dev net{net}"))?;
+            command.arg(format!("--dhcp-range=set:net{net},10.{net}.0.0,static,255.255.255.0,1h"));
+        }
+        // Only the first machine is told the MTU.
+        command
+            .arg("--dhcp-option=tag:net1,26,1400")
+            .stderr(fs::File::create(folder.join("dnsmasq.log"))?);
+        let hosts = BTreeMap::from_iter((1..=SUBNETS).map(|node| (node, 10)));
+        fs::write(folder.join("hosts"), hosts_file(&hosts))?;
+        let dnsmasq = Program(router.0.within(|| Ok(command.spawn()?))?);
+        Ok(Site { guests: BTreeMap::new(), dnsmasq, hosts, router, laptop, folder })
+    }
+
+    pub fn address(&self, node: u16) -> String {
+        format!("10.{node}.0.{}", self.hosts[&node])
+    }
+
+    /// From its next start on, a machine gets another address.
+    pub fn renumber(&mut self, node: u16, last_byte: u8) -> Result<()> {
+        self.hosts.insert(node, last_byte);
+        fs::write(self.folder.join("hosts"), hosts_file(&self.hosts))?;
+        Ok(kill(Pid::from_raw(self.dnsmasq.0.id().try_into()?), Signal::SIGHUP)?)
+    }
+
+    pub fn path(&self, name: &str) -> String {
+        self.folder.join(name).to_string_lossy().into_owned()
+    }
+
+    /// Exports a new cluster to the folder `export`.
+    pub fn export(&self, nodes: &[u16]) -> Result<()> {
+        let mut command = Command::new("scripts/cluster");
+        command.args([
+            "--state",
+            &self.path("owner"),
+            "export",
+            "cloud",
+            &self.path("export"),
+            "--image",
+            IMAGE,
+        ]);
+        command.args(nodes.iter().map(|node| format!("--node=node{node}.test")));
+        program::run(&mut command).map(|text| print!("{text}"))
+    }
+
+    /// Gives a machine a new disk from an export, with the seed of this node.
+    pub fn install(&self, machine: u16, export: &str, node: u16) -> Result<()> {
+        let (from, to) = (self.folder.join(export), self.folder.join(format!("machine-{machine}")));
+        fs::create_dir_all(&to)?;
+        fs::copy(from.join("coterie.qcow2"), to.join("disk.qcow2"))?;
+        Ok(fs::copy(from.join(format!("node-{node}/seed.img")), to.join("seed.img")).map(drop)?)
+    }
+
+    /// Starts a machine with a firmware and a controller, after killing it if it runs.
+    pub fn start(&mut self, node: u16, (firmware, controller): (&str, &str)) -> Result<()> {
+        self.guests.remove(&node);
+        let options = format!(
+            "{firmware} -drive file=disk.qcow2,if=none,id=disk {controller} \
+             -drive file=seed.img,format=raw,if=virtio,readonly=on \
+             -netdev tap,id=net,ifname=net{node},script=no,downscript=no \
+             -device virtio-net-pci,netdev=net,mac=52:54:00:12:34:0{node}"
+        );
+        let folder = self.folder.join(format!("machine-{node}"));
+        self.guests.insert(node, self.router.0.within(|| Guest::start(&folder, &options))?);
+        Ok(())
+    }
+
+    /// Runs a function on the laptop.
+    pub fn on_laptop<T: Send>(&self, function: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        self.laptop.0.within(function)
+    }
+
+    /// A command for the cluster, which begins without any state. It is to be run on the laptop.
+    pub fn command(&self, words: &[&str]) -> Command {
+        println!("$ coterie --endpoint … {}", words.join(" "));
+        let _ = fs::remove_dir_all(self.folder.join("laptop"));
+        let endpoints = Vec::from_iter(self.guests.keys().map(|node| self.address(*node)));
+        let mut command = Command::new("scripts/cluster");
+        command.args([
+            "--state",
+            &self.path("laptop"),
+            "--token-file",
+            &self.path("export/http-token"),
+        ]);
+        command.args(["--endpoint", &endpoints.join(",")]).args(words).stdin(Stdio::null());
+        command
+    }
+
+    pub fn attempt(&self, words: &[&str]) -> Result<Output> {
+        let output = self.on_laptop(|| Ok(self.command(words).output()?))?;
+        print!("{}", program::text(&output));
+        Ok(output)
+    }
+
+    /// Runs a command that must succeed, or must fail, and print this text.
+    pub fn expect(&self, words: &[&str], is_success: bool, text: &str) -> Result<String> {
+        let output = self.attempt(words)?;
+        let is_expected =
+            output.status.success() == is_success && program::text(&output).contains(text);
+        ensure!(
+            is_expected,
+            "'{}' has ended with {}, or not printed '{text}'",
+            words.join(" "),
+            output.status
+        );
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Waits until these nodes are the members, and all are healthy. Returns the status.
+    pub fn await_health(&self, nodes: &[u16]) -> Result<Value> {
+        wait::retry("all are healthy", BOOTS_WITHIN, || {
+            wait::sleep(Duration::from_millis(500))?;
+            let status = self
+                .on_laptop(|| program::json(&mut self.command(&["status", "--json", "--check"])))?;
+            let healthy = status["nodes"].as_array().context("no nodes")?.iter();
+            let healthy = Vec::from_iter(
+                healthy.map(|it| (it["health"] == "healthy").then(|| it["id"].clone())),
+            );
+            ensure!(Value::from(healthy) == Value::from(nodes), "{status}");
+            ensure!(
+                status["ledger"]["running"].as_array().is_some_and(|it| it.len() == nodes.len()),
+                "{status}"
+            );
+            Ok(status)
+        })
+    }
+}
+
+fn hosts_file(hosts: &BTreeMap<u16, u8>) -> String {
+    hosts
+        .iter()
+        .map(|(node, last)| format!("52:54:00:12:34:0{node},10.{node}.0.{last},node{node}\n"))
+        .collect()
+}
