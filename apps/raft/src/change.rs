@@ -70,7 +70,8 @@ impl RaftNode {
         Ok(self.append_configuration(next))
     }
 
-    /// Replaces the [hosts](Configuration::hosts) of the members. No quorum changes, so no roll call is needed.
+    /// Replaces the [hosts](Configuration::hosts) of the members. No quorum changes, so no roll call is
+    /// needed.
     ///
     /// # Errors
     /// If that is not possible now, changes nothing, or the list is invalid.

@@ -38,8 +38,8 @@ pub enum Effect {
     Call(Ticket, Box<dyn Call>),
     /// Submit this request to the disk. Bits 48 to 55 of its tag must be 0: the node uses them.
     Disk(BlockRequest),
-    /// Let only this service use the disk, and drop the traffic with other nodes, until the node restarts. The
-    /// outcome follows when all earlier requests have ended.
+    /// Let only this service use the disk, and drop the traffic with other nodes, until the node restarts.
+    /// The outcome follows when all earlier requests have ended.
     SeizeDisk(Ticket),
     /// The image that runs is confirmed, so the machine need not go back to the other one.
     EndTrial,

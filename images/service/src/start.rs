@@ -79,7 +79,8 @@ pub struct Machine {
     pub boot: Option<BootDisk>,
 }
 
-/// The images on a bootable disk. They lie before the data, so the numbers of their sectors have wrapped around.
+/// The images on a bootable disk. They lie before the data, so the numbers of their sectors have wrapped
+/// around.
 #[derive(Clone, Debug)]
 pub struct BootDisk {
     /// How the loader has started the node.

@@ -22,8 +22,8 @@ pub(crate) enum Command {
     },
     /// Create a new cluster from a backup, and compare the two
     ///
-    /// Takes the options of 'up'; by default the new cluster is like the old one. With --context or --endpoint,
-    /// it fills that cluster instead, which must be empty.
+    /// Takes the options of 'up'; by default the new cluster is like the old one. With --context or
+    /// --endpoint, it fills that cluster instead, which must be empty.
     Restore {
         #[command(flatten)]
         file: BackupFile,

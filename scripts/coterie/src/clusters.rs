@@ -1,10 +1,9 @@
 //! The commands for a cluster as a whole.
 
+use export::disk_image;
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
-use launcher::cluster::{
-    disk_image, down, enter, export, members, overview, removal, token, up, upgrade,
-};
+use launcher::cluster::{down, enter, members, overview, removal, token, up, upgrade};
 
 use crate::command_line::{Output, Reach};
 use crate::{contexts, traces};
@@ -66,9 +65,9 @@ pub(crate) enum Command {
     Trace(traces::Query),
     /// Write or update the files that run a cluster on several hosts
     ///
-    /// Takes the options of 'up'. With --node, each node is an ordinary virtual machine, and the cluster gets a
-    /// context; with --context or --endpoint as well, the nodes will join that cluster. With --host, the nodes
-    /// get a network of their own between these hosts.
+    /// Takes the options of 'up'. With --node, each node is an ordinary virtual machine, and the cluster gets
+    /// a context; with --context or --endpoint as well, the nodes will join that cluster. With --host, the
+    /// nodes get a network of their own between these hosts.
     Export {
         #[command(flatten)]
         request: Box<export::Request>,

@@ -168,6 +168,6 @@ pub(crate) fn read(path: &Path) -> std::io::Result<Arc<Loaded>> {
 }
 
 /// Identifies an image: the beginning of its SHA-256 digest.
-pub(crate) fn id(content: &[u8]) -> String {
+pub fn id(content: &[u8]) -> String {
     format!("{:.16}", crypto::Digest::of(content).to_string())
 }

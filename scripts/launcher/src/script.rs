@@ -53,7 +53,7 @@ pub(crate) fn on_cluster_in(state: Option<&Path>, name: &str, words: &str) -> St
 }
 
 /// A command that selects no cluster.
-pub(crate) fn anywhere(words: &str) -> String {
+pub fn anywhere(words: &str) -> String {
     with_state(state_dir::chosen(), words)
 }
 

@@ -225,8 +225,8 @@ pub const SNAPSHOT_PARTS_IN_FLIGHT_MAX: usize = 4;
 /// Maximum encoded size of a configuration.
 pub const CONFIGURATION_MAX_BYTES: usize = 1280;
 
-/// What that leaves for the hosts of its members. Its five lists have their lengths, each member at most twice,
-/// and the former members.
+/// What that leaves for the hosts of its members. Its five lists have their lengths, each member at most
+/// twice, and the former members.
 pub const CONFIGURATION_HOSTS_MAX_BYTES: usize =
     CONFIGURATION_MAX_BYTES - 2 * (5 + 2 * CLUSTER_NODES_MAX + NODE_ID_MAX as usize);
 

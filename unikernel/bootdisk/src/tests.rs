@@ -95,7 +95,8 @@ fn a_record_survives_the_loader() {
 
 #[test]
 fn user_data_is_read_as_people_save_it() {
-    let text = "\u{feff}#cloud-config\r\nhostname: coterie-1\r\ncoterie.id=1 # a=b\r\n\tcoterie.keys=AQI=\r\n";
+    let text = "\u{feff}#cloud-config\r\nhostname: coterie-1\r\n\
+        coterie.id=1 # a=b\r\n\tcoterie.keys=AQI=\r\n";
     let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &wide] {
         let UserData { settings, keys } = UserData::parse(bytes).unwrap();

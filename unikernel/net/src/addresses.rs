@@ -1,4 +1,5 @@
-//! Addresses of nodes. On the cluster's own network they are derived from the node ID, so no address resolution is needed.
+//! Addresses of nodes. On the cluster's own network they are derived from the node ID, so no address
+//! resolution is needed.
 
 use core::fmt;
 use core::net::IpAddr;

@@ -85,8 +85,8 @@ pub fn exit(exit: Exit) -> ! {
     halt_for_ever()
 }
 
-/// Leaves the reason of a failure on the screen for a while, and then starts again: a machine that boots from a
-/// disk has no supervisor, and may have another image. Returns if the power button is pressed.
+/// Leaves the reason of a failure on the screen for a while, and then starts again: a machine that boots from
+/// a disk has no supervisor, and may have another image. Returns if the power button is pressed.
 fn linger(may_halt: bool) {
     // Errors are ignored: there is nobody left to report them to.
     let _ = writeln!(Everywhere, "coterie: restarting in {LINGER_SECONDS} s");

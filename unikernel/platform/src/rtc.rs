@@ -54,7 +54,8 @@ pub(crate) fn take_tick() -> bool {
     read(STATUS_C) & (PERIODIC | UPDATED) != 0
 }
 
-/// Raises the clock's interrupt line in so many seconds, which are less than a day. `None` if there is no clock.
+/// Raises the clock's interrupt line in so many seconds, which are less than a day. `None` if there is no
+/// clock.
 pub(crate) fn set_alarm(seconds: u32) -> Option<()> {
     // An update takes less than a millisecond.
     let now = (0..100_000).take_while(|_| is_present()).find_map(|_| unix_seconds())?;

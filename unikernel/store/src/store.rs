@@ -61,8 +61,8 @@ impl Store {
         })
     }
 
-    /// For a reader whose disk is in use by a node: whatever that has written after the hard state was read is
-    /// no sign of damage. It must be called first, and the writes of this store must not reach the disk.
+    /// For a reader whose disk is in use by a node: whatever that has written after the hard state was read
+    /// is no sign of damage. It must be called first, and the writes of this store must not reach the disk.
     pub fn expect_later_writes(&mut self) {
         if let State::Recovering(recovery) = &mut self.state {
             recovery.is_in_use = true;

@@ -14,7 +14,7 @@ use crate::refuse;
 const KEYS_FILE: &str = "opt/coterie/keys";
 
 const NO_SETTINGS: &str = "there are no settings: attach a NoCloud volume or a config drive with user data \
-                           as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
+    as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
 
 /// The settings: the command line wins over user data. Stops the machine if they are wrong.
 #[optimize(size)]

@@ -19,7 +19,8 @@ use virtio::{InitError, VirtioBlk, VirtioNet, rng};
 use crate::disks::Controller;
 use crate::note;
 
-/// On the cluster's own network, NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
+/// On the cluster's own network, NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends
+/// with the node ID.
 const MAC_PREFIX: [u8; 2] = [0x02, 0x77];
 const MAC_CLUSTER: u8 = 0;
 const MAC_OUTSIDE: u8 = 1;

@@ -26,8 +26,8 @@ impl DiskUse {
 }
 
 impl Node {
-    /// Carries out [`service::Effect::SeizeDisk`]. Other nodes must not see this one any more: they would take
-    /// what it finds at its next start for a loss.
+    /// Carries out [`service::Effect::SeizeDisk`]. Other nodes must not see this one any more: they would
+    /// take what it finds at its next start for a loss.
     pub(super) fn seize_disk(
         &mut self,
         service: &'static Definition,

@@ -12,8 +12,8 @@ const HELLO_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// For a disk that was just formatted.
 const REPLACE: &str = "a new disk cannot take the number of an earlier node. To replace that node, give this \
-    machine a new disk and the settings that 'coterie --context NAME export' writes for a new number, and run \
-    'coterie remove' for the old one";
+    machine a new disk and the settings that 'coterie --context NAME export' writes for a new number, \
+    and run 'coterie remove' for the old one";
 
 impl Admission {
     /// A round of hellos to all that have not answered.

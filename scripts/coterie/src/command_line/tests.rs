@@ -109,7 +109,7 @@ fn mistakes_are_usage_errors() {
         ("upgrade", &["--hold --rollback"]),
         ("export", &["", "libvirt", "docker a", "libvirt -"]),
         ("export libvirt a", &["--host b", "--mtu 65536", "--client-net 192.0.2.1", "--wipe"]),
-        ("backup", &["", "-", "a --nodes 3"]),
+        ("backup", &["", "a --nodes 3"]),
         ("recover", &["", "3"]),
         ("kill", &["", "1 2"]),
         ("logs", &["1 -x", "web/x"]),

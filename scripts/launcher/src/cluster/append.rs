@@ -10,7 +10,7 @@ fn split(word: &str) -> (Option<Vec<u16>>, &str) {
 }
 
 /// The settings of one node. Its own replace those for all nodes that have the same key.
-pub(super) fn of_node(words: &str, node: u16) -> String {
+pub fn of_node(words: &str, node: u16) -> String {
     fn key(setting: &str) -> Option<&str> {
         setting.split('=').next()
     }

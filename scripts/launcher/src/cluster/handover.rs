@@ -15,7 +15,7 @@ const SHOW_EVERY: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
 /// Gives a new node keys, if the ledger takes new replicas. Without them it can still serve the store.
-pub(super) fn invite(description: &mut Description, node: u16) {
+pub fn invite(description: &mut Description, node: u16) {
     if description.has_dynamic_ledger() {
         match keys::invite(Path::new("."), node) {
             Ok(()) => _ = description.invited.insert(node),

@@ -38,7 +38,7 @@ pub fn public_path(folder: &Path) -> PathBuf {
 ///
 /// # Errors
 /// If /dev/urandom cannot be read, or the files cannot be written.
-pub(super) fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<()> {
+pub fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<()> {
     let keys = folder.join("keys");
     fs::create_dir_all(&keys).with_context(|| format!("{}", keys.display()))?;
     fs::set_permissions(&keys, Permissions::from_mode(0o700))?;
@@ -83,8 +83,9 @@ pub(super) fn invite(folder: &Path, node: u16) -> anyhow::Result<()> {
     invite_with(folder, &read_public(&public_path(folder))?, node, &|_, _| None)
 }
 
-/// The same where the folder need not have their secret keys: `ask` gets the signature of a founder for a key.
-pub(super) fn invite_with(
+/// The same where the folder need not have their secret keys: `ask` gets the signature of a founder for a
+/// key.
+pub fn invite_with(
     folder: &Path,
     founders: &Keys,
     node: u16,

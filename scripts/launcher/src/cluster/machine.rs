@@ -17,7 +17,7 @@ use crate::{clock, image};
 const TRANSLATION_CACHE_MIB: u32 = 32;
 
 /// The smallest ring size that QEMU's NIC supports.
-pub(super) const RING_SIZE_MIN_QEMU: u16 = 256;
+pub const RING_SIZE_MIN_QEMU: u16 = 256;
 
 /// The folder of a node, within the cluster's.
 pub fn node_folder(node: u16) -> PathBuf {
@@ -105,7 +105,7 @@ pub fn command(
 pub const EXIT_DEVICE: &str = "isa-debug-exit,iobase=0xf4,iosize=0x04";
 
 /// The options for the processor, the memory and the machine type.
-pub(super) fn board(description: &Description) -> Vec<String> {
+pub fn board(description: &Description) -> Vec<String> {
     let mut options = Vec::new();
     let mut add = |words: &[&str]| options.extend(words.iter().copied().map(String::from));
     add(&["-nodefaults", "-no-user-config", "-display", "none"]);
@@ -146,7 +146,8 @@ pub(super) fn board(description: &Description) -> Vec<String> {
     options
 }
 
-pub(super) fn serial_port(node: u16, log: &Path) -> Vec<String> {
+/// The options for a node's serial port, which also writes to this log.
+pub fn serial_port(node: u16, log: &Path) -> Vec<String> {
     let serial = format!(
         "socket,id=serial,path={},server=on,wait=off,logfile={},logappend=on",
         serial_socket(node).display(),
@@ -156,7 +157,7 @@ pub(super) fn serial_port(node: u16, log: &Path) -> Vec<String> {
 }
 
 /// The options for the image, its settings and its secrets.
-pub(super) fn boot(description: &Description, node: u16, settings: &str) -> Vec<String> {
+pub fn boot(description: &Description, node: u16, settings: &str) -> Vec<String> {
     let image = description.image.to_string_lossy();
     let mut words = ["-kernel", &image, "-append", settings].map(String::from).to_vec();
     for (name, path) in secrets(description, node) {
@@ -167,7 +168,7 @@ pub(super) fn boot(description: &Description, node: u16, settings: &str) -> Vec<
 }
 
 /// The files that a node gets through fw_cfg: their names there, and their paths in the cluster's folder.
-pub(super) fn secrets(description: &Description, node: u16) -> Vec<(&'static str, PathBuf)> {
+pub fn secrets(description: &Description, node: u16) -> Vec<(&'static str, PathBuf)> {
     let mut files = Vec::new();
     if description.has_key(node) {
         files.push(("opt/coterie/keys", keys::path(Path::new("."), node)));
@@ -176,7 +177,7 @@ pub(super) fn secrets(description: &Description, node: u16) -> Vec<(&'static str
 }
 
 /// The kernel command line, without the time of the launch.
-pub(super) fn settings(
+pub fn settings(
     description: &Description,
     node: u16,
     format: Format,
@@ -235,7 +236,8 @@ fn device(description: &Description, name: &str, options: &str, pci_options: &st
 /// No boot ROM for NICs: it costs time and memory.
 const NO_ROM: &str = ",romfile=";
 
-pub(super) fn nic(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
+/// The option for a node's NIC on one of its networks.
+pub fn nic(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
     let options = format!("netdev={netdev},mac={}", network::mac(network, node));
     device(description, "virtio-net", &options, NO_ROM)
 }
@@ -293,11 +295,12 @@ fn client_nic(description: &Description, node: u16) -> Vec<String> {
 }
 
 /// Random numbers, for processors that have none.
-pub(super) fn entropy(description: &Description) -> Vec<String> {
+pub fn entropy(description: &Description) -> Vec<String> {
     device(description, "virtio-rng", "id=entropy", "").into()
 }
 
-pub(super) fn drive(description: &Description, node: u16) -> Vec<String> {
+/// The options for a node's disk.
+pub fn drive(description: &Description, node: u16) -> Vec<String> {
     let path = disks::path(description, node);
     // The host caches writes until the node flushes them.
     let drive =

@@ -15,7 +15,7 @@ use super::{
 use crate::{interrupt, script};
 
 /// The highest node number: it is the last byte of the node's IP address.
-pub(super) const NUMBER_MAX: u16 = 254;
+pub const NUMBER_MAX: u16 = 254;
 /// How long a joining node may make no progress.
 const NO_PROGRESS_MAX: Duration = Duration::from_secs(120);
 

@@ -43,7 +43,7 @@ impl Membership {
 }
 
 /// Whether those that are present are more than half of the voters.
-pub(super) fn is_majority(voters: &BTreeSet<u16>, is_present: impl Fn(u16) -> bool) -> bool {
+pub fn is_majority(voters: &BTreeSet<u16>, is_present: impl Fn(u16) -> bool) -> bool {
     2 * voters.iter().filter(|node| is_present(**node)).count() > voters.len()
 }
 
@@ -79,7 +79,7 @@ pub(super) fn check_removal(
 }
 
 /// "node 1", or "nodes 1, 2".
-pub(super) fn names(nodes: impl IntoIterator<Item = u16>) -> String {
+pub fn names(nodes: impl IntoIterator<Item = u16>) -> String {
     let numbers: Vec<_> = nodes.into_iter().map(|node| node.to_string()).collect();
     match numbers.len() {
         0 => "no node".into(),

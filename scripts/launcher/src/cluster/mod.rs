@@ -3,7 +3,7 @@
 pub mod accel;
 pub mod allowed;
 pub mod api;
-mod append;
+pub mod append;
 pub mod backup;
 mod boot;
 mod booted;
@@ -12,20 +12,19 @@ pub mod config;
 pub mod console;
 pub mod containers;
 mod copies;
-pub mod disk_image;
 pub mod disks;
 pub mod doctor;
 pub mod down;
-pub mod export;
-mod handover;
+pub mod handover;
+pub mod hosts;
 pub mod keys;
 pub mod launch;
 pub mod logs;
 pub mod machine;
 pub mod members;
-mod membership;
+pub mod membership;
 pub mod mesh;
-pub(crate) mod moved;
+pub mod moved;
 pub mod network;
 pub mod nodes;
 pub mod overview;
@@ -46,7 +45,7 @@ pub mod status;
 mod strays;
 pub mod supervisor;
 pub mod token;
-mod tracing;
+pub mod tracing;
 pub mod up;
 pub mod upgrade;
 
@@ -85,7 +84,7 @@ pub fn enter(folder: &Folder) -> anyhow::Result<Description> {
 }
 
 /// The same, with a lock that keeps others from changing the cluster.
-fn change(mut folder: Folder) -> anyhow::Result<(Folder, Description)> {
+pub fn change(mut folder: Folder) -> anyhow::Result<(Folder, Description)> {
     let description = enter(&folder)?;
     folder.lock()?;
     Ok((folder, description))
@@ -101,6 +100,6 @@ pub fn is_running(node: u16) -> bool {
 }
 
 /// Makes a path from the command line absolute.
-fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
+pub fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("{}", path.display()))
 }

@@ -26,7 +26,7 @@ pub(super) fn own_image(root: &Path, path: &Path) -> Option<Image> {
 ///
 /// # Errors
 /// If that fails, or the missing image is not one of this command's.
-pub(super) fn ensure_image(description: &Description) -> anyhow::Result<()> {
+pub fn ensure_image(description: &Description) -> anyhow::Result<()> {
     let image = &description.image;
     if let Some(embedded) = image::embedded()
         && is_unpacked(image)

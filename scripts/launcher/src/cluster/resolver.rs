@@ -21,7 +21,7 @@ const LOOKUPS_MAX: usize = 32;
 /// The value of `--dns`: a server, or `None` for the host's resolver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Server(pub(super) Option<SocketAddrV4>);
+pub struct Server(pub Option<SocketAddrV4>);
 
 impl FromStr for Server {
     type Err = &'static str;

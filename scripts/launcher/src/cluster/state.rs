@@ -222,7 +222,7 @@ impl Description {
     }
 
     /// The replicas of the ledger, if all changes have taken effect.
-    pub(super) fn replicas(&self) -> BTreeSet<u16> {
+    pub fn replicas(&self) -> BTreeSet<u16> {
         let with_keys = self.node_numbers().filter(|node| self.has_key(*node));
         match self.ledger_members {
             LedgerMembers::Fixed => (1..=self.founders).collect(),
@@ -325,7 +325,7 @@ impl Folder {
     ///
     /// # Errors
     /// If the name is invalid.
-    pub(super) fn within(parent: &Path, name: &str) -> anyhow::Result<Folder> {
+    pub fn within(parent: &Path, name: &str) -> anyhow::Result<Folder> {
         let is_name = !name.is_empty()
             && name.len() <= 32
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
@@ -344,7 +344,7 @@ impl Folder {
     }
 
     /// Whether it contains a cluster.
-    pub(super) fn exists(&self) -> bool {
+    pub fn exists(&self) -> bool {
         self.path.join(DESCRIPTION).exists()
     }
 
@@ -429,7 +429,7 @@ impl Folder {
 ///
 /// # Errors
 /// If the file cannot be written.
-pub(super) fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
+pub fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
     Ok(file::replace(path, &serde_json::to_vec_pretty(value)?, file::SHARED)?)
 }
 

@@ -96,7 +96,7 @@ impl Health {
 }
 
 /// The processes of a cluster, also if it belongs to another user.
-pub(super) fn processes(folder: &Path, description: &Description) -> BTreeMap<Role, Pid> {
+pub fn processes(folder: &Path, description: &Description) -> BTreeMap<Role, Pid> {
     if remote::current().is_some() {
         return BTreeMap::new();
     }
@@ -278,7 +278,7 @@ fn clock_warning(nodes: &[NodeStatus]) -> Option<String> {
 }
 
 /// Rows of equal length as lines, in columns.
-pub(super) fn align(rows: &[impl AsRef<[String]>]) -> String {
+pub fn align(rows: &[impl AsRef<[String]>]) -> String {
     let width =
         |column: usize| rows.iter().map(|row| row.as_ref()[column].len()).max().unwrap_or(0);
     let widths: Vec<_> = (0..rows.first().map_or(0, |row| row.as_ref().len())).map(width).collect();

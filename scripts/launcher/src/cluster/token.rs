@@ -18,7 +18,8 @@ use crate::{file, image, script};
 
 /// The file with the token, in the cluster's folder.
 pub const FILE: &str = "http-token";
-pub(super) const HASH_SETTING: &str = "coterie.token_sha256";
+/// The setting with the token's hash.
+pub const HASH_SETTING: &str = "coterie.token_sha256";
 /// What a token is.
 pub(super) const RULE: &str = "a token of 16 to 256 letters, digits, '-', '.', '_' or '~'";
 
@@ -54,7 +55,7 @@ pub fn read(folder: &Path) -> Option<String> {
 }
 
 /// The token of the remote cluster, or of the one whose folder is the working directory.
-pub(super) fn current() -> Option<String> {
+pub fn current() -> Option<String> {
     remote::current()
         .map_or_else(|| read(Path::new(".")), |remote| remote.token().map(String::from))
 }
@@ -69,7 +70,7 @@ pub(super) fn is_token(text: &str) -> bool {
 ///
 /// # Errors
 /// If the file cannot be written, or contains something else.
-pub(super) fn ensure(folder: &Path) -> anyhow::Result<()> {
+pub fn ensure(folder: &Path) -> anyhow::Result<()> {
     let path = absolute(&folder.join(FILE))?;
     match fs::metadata(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {

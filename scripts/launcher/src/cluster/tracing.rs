@@ -34,10 +34,7 @@ fn port(description: &Description) -> Option<u16> {
 }
 
 /// Applies the options, and opens the port of the collector in place of the previous one.
-pub(super) fn configure(
-    mut description: Description,
-    options: &Options,
-) -> anyhow::Result<Description> {
+pub fn configure(mut description: Description, options: &Options) -> anyhow::Result<Description> {
     description.trace = options.trace.clone().or(description.trace);
     if let Some(url) = &options.otlp {
         if let Some(previous) = port(&description) {
@@ -54,7 +51,7 @@ pub(super) fn configure(
 }
 
 /// The kernel parameters, each followed by a space. There are none by default, so that older images boot.
-pub(super) fn settings(description: &Description) -> String {
+pub fn settings(description: &Description) -> String {
     let settings = [("trace", &description.trace), ("otlp", &description.otlp)];
     settings
         .iter()

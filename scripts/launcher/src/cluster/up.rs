@@ -16,17 +16,15 @@ use super::{
     token, tracing, upgrade,
 };
 use crate::{image, interrupt, script};
-pub use options::{AccelOption, Options};
-pub(super) use options::{
-    check, check_disk, check_memory, check_nodes, check_packed, check_port_base, check_ring_size,
-};
+pub use options::{AccelOption, Options, check, check_disk, check_nodes};
+pub(super) use options::{check_memory, check_packed, check_port_base, check_ring_size};
 
 /// The maximum number of nodes in a cluster.
-pub(super) const NODES_MAX: u16 = 64;
+pub const NODES_MAX: u16 = 64;
 /// The number of nodes without `--nodes`.
 pub(super) const NODES_DEFAULT: u16 = 3;
 /// The size of a disk without `--disk-size` and `--memory`.
-pub(super) const DISK_MIB_DEFAULT: u32 = 256;
+pub const DISK_MIB_DEFAULT: u32 = 256;
 /// The size of the smallest disk.
 pub(super) const DISK_MIB_MIN: u32 = limits::DISK_MIB_MIN;
 pub(super) const DISK_MIB_MAX: u32 = 65_536;
@@ -180,7 +178,7 @@ fn enlarge_disks(folder: &Folder, known: Description, disk_mib: u32) -> anyhow::
 }
 
 /// The description of an existing cluster with new options. Only some of them can change.
-pub(super) fn reconfigure(
+pub fn reconfigure(
     folder: &Folder,
     known: Description,
     options: &Options,
@@ -359,7 +357,7 @@ fn ledger_members(
 }
 
 /// Whether the nodes that found the cluster have a ledger.
-pub(super) fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
+pub fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
     let may_have = usize::from(nodes) <= limits::BFT_REPLICAS_MAX;
     anyhow::ensure!(
         may_have || services != Services::Bft,
@@ -370,7 +368,7 @@ pub(super) fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool>
 }
 
 /// A random cluster ID. Nodes ignore messages of other clusters.
-pub(super) fn random_id() -> anyhow::Result<String> {
+pub fn random_id() -> anyhow::Result<String> {
     use std::io::Read;
     let mut bytes = [0; 8];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;

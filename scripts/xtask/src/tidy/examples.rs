@@ -51,7 +51,11 @@ fn problem(tree: &Tree, line: &str) -> Option<String> {
         return (!is_folder).then(|| format!("there is no {script}"));
     };
     let text = |path| tree.file(path).map_or("", |file| &file.text);
-    let has_value = |at: usize| at > 0 && ["--name", "--state"].contains(&rest[at - 1].as_str());
+    let has_value = |at: usize| {
+        at > 0
+            && ["--name", "--state", "--context", "--endpoint", "--token-file"]
+                .contains(&rest[at - 1].as_str())
+    };
     let first = rest.iter().enumerate().find(|(at, word)| !is_option(word) && !has_value(*at));
     let command = first.map(|(_, word)| word.as_str()).filter(|word| word.starts_with(is_letter));
     let help = match (name, command) {

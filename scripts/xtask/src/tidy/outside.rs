@@ -7,7 +7,7 @@ use super::manifest::{Dependency, Manifests, Package};
 /// and to the workspace's manifest the reason.
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
-    ("base64ct", "bootdisk trace ledger-service launcher oci"),
+    ("base64ct", "bootdisk trace ledger-service export oci"),
     ("bitflags", "smoltcp-patched"),
     ("byteorder", "smoltcp-patched"),
     ("cfg-if", "smoltcp-patched"),
@@ -45,13 +45,13 @@ const ALLOWED: &[(&str, &str)] = &[
     ("clap_mangen", "coterie"),
     ("etherparse", "vswitch"),
     ("fastrace", "native"),
-    ("fatfs", "bootdisk fuzz launcher"),
+    ("fatfs", "bootdisk fuzz export"),
     ("libc", "vswitch launcher coterie"),
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "vm fuzz"),
     ("linux-loader", "vm"),
     ("memchr", "launcher component"),
-    ("nix", "vswitch launcher coterie harness bench vm"),
+    ("nix", "vswitch launcher export coterie harness bench vm"),
     ("opentelemetry", "native"),
     ("opentelemetry_sdk", "native"),
     ("raft-rs", "native"),
@@ -66,7 +66,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("tar", "backup oci"),
     ("tinywasm", "interpreters"),
     ("toml", "configfile coterie xtask"),
-    ("ureq", "launcher coterie harness"),
+    ("ureq", "launcher coterie harness vm"),
     ("vhost", "vswitch fuzz"),
     ("vm-memory", "vswitch fuzz vm"),
     ("vmm-sys-util", "gateway vswitch fuzz"),

@@ -1,4 +1,5 @@
-//! Volumes that are damaged anywhere: reading them ends, and a bootable disk's parts stay apart from its data.
+//! Volumes that are damaged anywhere: reading them ends, and a bootable disk's parts stay apart from its
+//! data.
 
 use std::io::{Cursor, Write};
 use std::sync::LazyLock;
@@ -18,7 +19,7 @@ static DISK: LazyLock<Vec<u8>> = LazyLock::new(|| {
     mbr::Partition { index: 1, kind: mbr::DATA, first: SECTORS, sectors: 9 }.write(&mut disk);
     let options =
         fatfs::FormatVolumeOptions::new().volume_label(*b"COTERIE    ").max_root_dir_entries(16);
-    let mut fill = || {
+    let fill = || {
         fatfs::format_volume(Cursor::new(&mut disk[512..]), options)?;
         let system =
             fatfs::FileSystem::new(Cursor::new(&mut disk[512..]), fatfs::FsOptions::new())?;

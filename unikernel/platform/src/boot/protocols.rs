@@ -1,6 +1,6 @@
 //! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI ("PVH"),
-//! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst), or the information of
-//! Multiboot 2.
+//! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst), or the information
+//! of Multiboot 2.
 
 use core::ops::Range;
 use core::ptr::{with_exposed_provenance, with_exposed_provenance_mut};

@@ -33,7 +33,8 @@ pub(super) fn open<'a>(
     NodeDisk::open(file, cluster_id(description)?, node_id(node)?)
 }
 
-pub(in crate::cluster) fn cluster_id(description: &Description) -> anyhow::Result<ClusterId> {
+/// The cluster's identity as a number.
+pub fn cluster_id(description: &Description) -> anyhow::Result<ClusterId> {
     Ok(ClusterId(u64::from_str_radix(&description.id, 16).context("invalid cluster ID")?))
 }
 

@@ -46,7 +46,7 @@ pub(in crate::cluster) fn advance(more: usize) -> io::Result<()> {
 
 /// A file whose accesses count as progress.
 #[derive(Debug)]
-pub(in crate::cluster) struct Watched(pub(in crate::cluster) File);
+pub struct Watched(pub File);
 
 impl Read for Watched {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
@@ -90,7 +90,7 @@ impl Device for Watched {
 
 /// A temporary file for its owner alone. It is deleted unless it is published.
 #[derive(Debug)]
-pub(in crate::cluster) struct Draft {
+pub struct Draft {
     file: File,
     path: PathBuf,
     destination: PathBuf,
@@ -109,7 +109,7 @@ impl Draft {
     }
 
     /// A file in the same folder as `destination`.
-    pub(in crate::cluster) fn beside(destination: &Path) -> io::Result<Draft> {
+    pub fn beside(destination: &Path) -> io::Result<Draft> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let (process, number) = (std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let path = destination.with_file_name(format!("coterie-{process}-{number}.partial"));
@@ -118,17 +118,18 @@ impl Draft {
         Ok(Draft { file, path, destination: destination.to_owned() })
     }
 
-    pub(in crate::cluster) fn path(&self) -> &Path {
+    /// Its temporary name.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Another handle, which outlives the name.
-    pub(in crate::cluster) fn file(&self) -> io::Result<File> {
+    pub fn file(&self) -> io::Result<File> {
         self.file.try_clone()
     }
 
     /// Gives it its name, durably.
-    pub(in crate::cluster) fn publish(self) -> anyhow::Result<()> {
+    pub fn publish(self) -> anyhow::Result<()> {
         rename(&self.path, &self.destination)
     }
 }
@@ -158,13 +159,13 @@ pub(in crate::cluster) fn scratch() -> anyhow::Result<File> {
 }
 
 /// Renames a file or a folder, durably.
-pub(in crate::cluster) fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::rename(from, to).with_context(|| format!("{}", to.display()))?;
     to.parent().map_or(Ok(()), sync)
 }
 
 /// Makes a file or the entries of a folder durable.
-pub(in crate::cluster) fn sync(path: &Path) -> anyhow::Result<()> {
+pub fn sync(path: &Path) -> anyhow::Result<()> {
     File::open(path).and_then(|it| it.sync_all()).with_context(|| format!("{}", path.display()))
 }
 

@@ -106,7 +106,7 @@ fn restart(description: &Description) -> anyhow::Result<()> {
         let status = script::on_this_cluster("status");
         ensure!(
             progress.elapsed() < READY_TIMEOUT,
-            "all disks are written, but node {node} has not come back; restart its machine, and see '{status}'"
+            "all disks are written, but node {node} has not come back; restart its machine, see '{status}'"
         );
         progress.show(&format!("waiting for node {node} to restart"));
         interrupt::check()?;

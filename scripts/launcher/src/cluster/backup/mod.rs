@@ -1,10 +1,10 @@
 //! `backup`, `restore` and `recover`. The crate `backup` knows the formats; this module finds the disks and
 //! runs the machines.
 
-pub(super) mod collecting;
+pub mod collecting;
 mod comparing;
 mod copying;
-pub(super) mod files;
+pub mod files;
 mod filling;
 pub mod ledgers;
 mod recovering;
@@ -31,8 +31,8 @@ pub use recovering::{Recover, recover};
 /// The path that stands for standard input or output.
 const STREAM: &str = "-";
 
-/// Writes and verifies a backup of a running cluster. `path` must be absolute, or `-` for standard output; the
-/// report then goes to standard error.
+/// Writes and verifies a backup of a running cluster. `path` must be absolute, or `-` for standard output;
+/// the report then goes to standard error.
 ///
 /// # Errors
 /// If no majority answers, or data is on no disk and that is not forced.

@@ -275,10 +275,15 @@ fn marker(node: u16) -> PathBuf {
 /// Ends the draining that [`during`] has started, also in a command that was killed.
 pub(in crate::cluster) fn end_after_restarts(description: &Description) {
     for node in description.node_numbers().filter(|node| marker(*node).exists()) {
-        if Target::find(description, node).is_ok_and(|mut target| target.undo()) {
-            // If it stays, the next upgrade repeats this.
-            let _ = fs::remove_file(marker(node));
-        }
+        end(description, node);
+    }
+}
+
+/// The same for one node, also if another computer has started the draining.
+pub(in crate::cluster) fn end(description: &Description, node: u16) {
+    if Target::find(description, node).is_ok_and(|mut target| target.undo()) {
+        // If it stays, the next upgrade repeats this.
+        let _ = fs::remove_file(marker(node));
     }
 }
 

@@ -18,14 +18,14 @@ mod ovs;
 pub(super) mod switch;
 
 pub use bridge::Bridge;
-pub(super) use namespace::run;
+pub use namespace::run;
 pub use switch::GATEWAY_PORT;
 
 /// The addresses of the gateway.
 pub(super) const GATEWAY: Station = Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP };
 
 /// The addresses of a node on the cluster's network.
-pub(super) fn station(node: u16) -> Option<Station> {
+pub fn station(node: u16) -> Option<Station> {
     NodeId::new(node).map(|node| Station { mac: cluster_mac(node).0, ip: cluster_ip(node) })
 }
 

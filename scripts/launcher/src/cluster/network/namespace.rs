@@ -66,7 +66,7 @@ pub(super) fn ip(words: &[&str]) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If it cannot be run or fails. The error contains its messages.
-pub(in crate::cluster) fn run(command: &mut Command) -> anyhow::Result<()> {
+pub fn run(command: &mut Command) -> anyhow::Result<()> {
     output(command).map(drop)
 }
 

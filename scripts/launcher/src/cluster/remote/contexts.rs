@@ -26,7 +26,7 @@ fn path(name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// The context with this name, if there is one.
-pub(in crate::cluster) fn find(name: &str) -> anyhow::Result<Option<Access>> {
+pub fn find(name: &str) -> anyhow::Result<Option<Access>> {
     let path = path(name)?;
     let damaged = || format!("{} is damaged; delete it, and add the context again", path.display());
     match fs::read(&path) {
@@ -49,7 +49,7 @@ fn command(words: &str) -> String {
 }
 
 /// Checks that saving a context would not make the token of another cluster unavailable.
-pub(in crate::cluster) fn check_vacant(name: &str, cluster: Option<&str>) -> anyhow::Result<()> {
+pub fn check_vacant(name: &str, cluster: Option<&str>) -> anyhow::Result<()> {
     ensure!(
         find(name)?.is_none_or(|it| cluster.is_some() && it.cluster.as_deref() == cluster),
         "the context '{name}' belongs to another cluster; choose another name, or first run '{}'",
@@ -58,7 +58,8 @@ pub(in crate::cluster) fn check_vacant(name: &str, cluster: Option<&str>) -> any
     Ok(())
 }
 
-pub(in crate::cluster) fn save(name: &str, access: &Access) -> anyhow::Result<()> {
+/// Creates or replaces a context, unless it is that of another cluster.
+pub fn save(name: &str, access: &Access) -> anyhow::Result<()> {
     check_vacant(name, access.cluster.as_deref())?;
     let path = path(name)?;
     let content = serde_json::to_vec_pretty(access)?;

@@ -33,7 +33,7 @@ pub(in crate::cluster) fn of(description: &Description, node: u16) -> anyhow::Re
 }
 
 /// Sends a `POST` or a `PUT` to a route below `/v1/machine/`.
-pub(in crate::cluster) fn change<T: DeserializeOwned>(
+pub fn change<T: DeserializeOwned>(
     description: &Description,
     node: u16,
     (method, route): (&str, &str),

@@ -5,7 +5,7 @@
 
 pub mod contexts;
 pub(super) mod disk;
-pub(super) mod machine;
+pub mod machine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -142,7 +142,7 @@ fn describe(address: SocketAddr, console: &Console) -> anyhow::Result<Descriptio
 }
 
 /// Where a new node finds the members.
-pub(super) fn hosts(description: &Description) -> anyhow::Result<Vec<(u16, String)>> {
+pub fn hosts(description: &Description) -> anyhow::Result<Vec<(u16, String)>> {
     let mut nodes = super::api::Nodes::find(description)?;
     let mut get = |path| super::containers::document(nodes.ask(path, None)?);
     ensure!(
@@ -259,7 +259,7 @@ impl Remote {
 }
 
 /// What to do about a missing token …
-pub(super) const NO_TOKEN: &str =
+pub const NO_TOKEN: &str =
     "this needs the cluster's token; give it with --token-file FILE, or in COTERIE_TOKEN";
 /// … and about another one.
 const WRONG_TOKEN: &str = "the token is not that of this cluster";

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{DISK_MIB_MAX, DISK_MIB_MIN, MEMORY_MIB_MAX, MEMORY_MIB_MIN, NODES_MAX};
 use crate::arguments::{absolute_path, amount};
-use crate::cluster::export;
+use crate::cluster::hosts;
 use crate::cluster::state::{Clients, LedgerMembers, Machine, Net, Reads, Services};
 use crate::cluster::{config, resolver, token, tracing};
 
@@ -102,7 +102,7 @@ pub struct Options {
     pub append: Option<String>,
     /// The hosts, for `export`; `up` ignores them.
     #[arg(skip)]
-    pub export: export::Options,
+    pub export: hosts::Options,
 }
 
 /// The option `--accel`.
@@ -150,7 +150,7 @@ impl Options {
 }
 
 /// Checks the values that are set, so that mistakes are reported before an image is built.
-pub(in crate::cluster) fn check(options: &Options) -> Result<(), String> {
+pub fn check(options: &Options) -> Result<(), String> {
     options.nodes.map(check_nodes).transpose()?;
     options.memory_mib.map(check_memory).transpose()?;
     options.disk_mib.map(check_disk).transpose()?;
@@ -159,7 +159,7 @@ pub(in crate::cluster) fn check(options: &Options) -> Result<(), String> {
 }
 
 /// Checks the number of nodes.
-pub(in crate::cluster) fn check_nodes(nodes: u16) -> Result<u16, String> {
+pub fn check_nodes(nodes: u16) -> Result<u16, String> {
     within(nodes, 1..=NODES_MAX, || format!("a cluster can have 1 to {NODES_MAX} nodes"))
 }
 
@@ -171,7 +171,7 @@ pub(in crate::cluster) fn check_memory(mib: u32) -> Result<u32, String> {
 }
 
 /// Checks the disk size.
-pub(in crate::cluster) fn check_disk(mib: u32) -> Result<u32, String> {
+pub fn check_disk(mib: u32) -> Result<u32, String> {
     within(mib, DISK_MIB_MIN..=DISK_MIB_MAX, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 

@@ -23,8 +23,9 @@ use super::state::{Description, Folder};
 use super::{booted, membership};
 use crate::arguments::{absolute_path, timeout};
 use crate::{image, interrupt, script};
-pub(super) use record::{HOLD_KEY, for_node, remove_unused_images};
+pub use record::HOLD_KEY;
 use record::{Phase, Record};
+pub(super) use record::{for_node, remove_unused_images};
 use restart::{Before, Restarts};
 
 /// The options of the command.
@@ -109,7 +110,7 @@ pub(super) fn notice() -> Option<String> {
 ///
 /// # Errors
 /// If one is.
-pub(super) fn check_finished(action: &str) -> anyhow::Result<()> {
+pub fn check_finished(action: &str) -> anyhow::Result<()> {
     notice().map_or(Ok(()), |notice| anyhow::bail!("cannot {action} now.\n{notice}"))
 }
 
@@ -357,7 +358,19 @@ fn keep_checked(image: &Path) -> anyhow::Result<PathBuf> {
     booted::keep(image)
 }
 
-pub(super) fn check_is_image(image: &Path) -> anyhow::Result<()> {
+/// The image of `--image`, or else that of this command, if it can be configured by user data.
+pub fn read_bootable(given: Option<&Path>) -> anyhow::Result<Vec<u8>> {
+    let path = given.map_or_else(|| image::prepare(false), |path| Ok(path.into()))?;
+    check_is_image(&path)?;
+    anyhow::ensure!(
+        image::knows_setting(&path, "coterie.boot"),
+        "{} is damaged, or too old to boot from a disk",
+        path.display()
+    );
+    Ok(image::read(&path)?.content.clone())
+}
+
+fn check_is_image(image: &Path) -> anyhow::Result<()> {
     let path = image.display();
     anyhow::ensure!(image.is_file(), "there is no image at {path}");
     let mut magic = [0; 4];

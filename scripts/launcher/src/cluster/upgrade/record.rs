@@ -15,7 +15,7 @@ use crate::image;
 
 const FILE: &str = "upgrade.json";
 /// With this setting, a node holds back new formats.
-pub(in crate::cluster) const HOLD_KEY: &str = "coterie.upgrade";
+pub const HOLD_KEY: &str = "coterie.upgrade";
 
 /// The last upgrade of the cluster in the working directory. Images are copies from [`booted`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -10,9 +10,10 @@ use crypto::Digest;
 
 use super::restart::{Before, Restarts, pause};
 use super::{Direction, Options, Outcome, Report, formats};
+use crate::cluster::containers::drain;
 use crate::cluster::launch::Progress;
 use crate::cluster::remote::machine::{self, Machine};
-use crate::cluster::{console, disk_image, remote};
+use crate::cluster::{console, remote};
 use crate::{image, interrupt, script};
 
 /// A trial lasts this much longer than the command waits, so that it does not end while it is confirmed.
@@ -65,7 +66,7 @@ pub(super) fn notice() -> String {
 }
 
 fn read(path: Option<&Path>, direction: Direction) -> anyhow::Result<Wanted> {
-    let content = disk_image::read_image(path)?;
+    let content = super::read_bootable(path)?;
     Ok(Wanted { id: image::id(&content), content: Some(content), direction })
 }
 
@@ -102,6 +103,7 @@ fn replace(
         // An interrupted command leaves such a node. It is healthy, as all are.
         for node in done.iter().filter(|node| machines[node].is_on_trial) {
             change(cluster, *node, "image/confirm")?;
+            drain::end(cluster.description, *node);
         }
         let Some(first) = left.first() else { return Ok(()) };
         let node = *left.iter().find(|node| !cluster.leads(**node)).unwrap_or(first);

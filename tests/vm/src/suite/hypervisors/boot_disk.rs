@@ -53,7 +53,8 @@ impl Bench {
     fn network(&self) -> String {
         let (resp, http) = (self.cluster.resp_port(1), self.cluster.http_port(1));
         format!(
-            "-netdev user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80"
+            "-netdev user,id=net,restrict=on,\
+             hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80"
         )
     }
 
@@ -96,7 +97,8 @@ impl Bench {
     }
 }
 
-/// The image is written to a larger disk that was used before, which is enlarged later. Each machine is killed.
+/// The image is written to a larger disk that was used before, which is enlarged later. Each machine is
+/// killed.
 pub fn grows(world: &mut World) -> Result<()> {
     require_grub()?;
     let bench = Bench::new(world)?;
@@ -262,7 +264,8 @@ pub fn platforms(world: &mut World) -> Result<()> {
     check(
         &folder,
         "-M pc -cpu qemu64,+aes,+pni,+popcnt,+sse4.1,+sse4.2,+ssse3 -vga std -device vmgenid \
-         -device pci-bridge,id=pci.1,chassis_nr=1,addr=0x1e -device pci-bridge,id=pci.3,chassis_nr=3,addr=0x5 \
+         -device pci-bridge,id=pci.1,chassis_nr=1,addr=0x1e \
+         -device pci-bridge,id=pci.3,chassis_nr=3,addr=0x5 \
          -device virtio-rng-pci,bus=pci.1,addr=0x1d,max-bytes=1024,period=1000 \
          -device piix3-usb-uhci -device usb-tablet -device virtio-scsi-pci,bus=pci.3,addr=0x1 \
          -drive file=disk.qcow2,if=none,id=disk -device scsi-hd,drive=disk,bootindex=100 \

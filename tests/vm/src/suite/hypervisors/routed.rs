@@ -82,6 +82,8 @@ pub fn operated(world: &mut World) -> Result<()> {
     under_load(&site, "work", || work(&site))?;
     site.expect(&["logs", "2"], true, "has an MTU of 1400")?;
     change_address(&mut site)?;
+    back_up_while_busy(&site)?;
+    under_load(&site, "killed", || kill_upgrade(&site))?;
     under_load(&site, "upgrade", || upgrade(&site))?;
     under_load(&site, "broken", || upgrade_to_broken(&site))?;
     replace(&mut site)?;
@@ -122,21 +124,57 @@ fn serves_pages(site: &Site, node: u16) -> Result<()> {
     wait::retry("the container answers", BOOTS_WITHIN, || site.on_laptop(get)).map(drop)
 }
 
-/// The leader loses power, and returns with another address.
+/// The leader gets another address while it runs. Then it loses power, and returns with a third.
 fn change_address(site: &mut Site) -> Result<()> {
     let leader = site.await_health(&NODES)?["leader"].as_u64().context("no leader")?.try_into()?;
+    site.renumber(leader, 15)?;
+    under_load(site, "lease", || {
+        site.guests[&leader].expect(&format!("the address is 10.{leader}.0.15"))?;
+        site.await_health(&NODES).map(drop)
+    })?;
     site.renumber(leader, 20)?;
     start(site, leader)?;
     under_load(site, "address", || site.await_health(&NODES).map(drop))?;
     site.expect(&["status"], true, &format!("10.{leader}.0.20:6379")).map(drop)
 }
 
+/// Clients write as fast as they can, so the nodes overwrite their logs and snapshots.
+fn back_up_while_busy(site: &Site) -> Result<()> {
+    let value = "x".repeat(100_000);
+    let write = |node, stop: &Stop| {
+        let mut connection = connect(site, node)?;
+        for key in (0..30).cycle().take_while(|_| !stop.is_set()) {
+            resp::set(&mut connection, &format!("busy:{key}"), &value)?;
+        }
+        Ok(())
+    };
+    let back_up =
+        |_| site.expect(&["backup", &site.path("backup")], true, "wrote and verified").map(drop);
+    threads::during(NODES, write, || (0..5).try_for_each(back_up)).map(drop)
+}
+
+/// The command is killed while a node is on trial. Without any state, the next one finishes the upgrade.
+fn kill_upgrade(site: &Site) -> Result<()> {
+    let image = site.path("first");
+    fs::write(&image, [fs::read(IMAGE)?, b"first".to_vec()].concat())?;
+    let words = ["upgrade", "--image", &image];
+    let first = harness::Program(site.on_laptop(|| Ok(site.command(&words).spawn()?))?);
+    let is_on_trial = || Ok(site.guests.values().any(|guest| guest.printed().contains("on trial")));
+    wait::until("a node is on trial", BOOTS_WITHIN, is_on_trial)?;
+    drop(first);
+    site.expect(&words, true, "upgraded")?;
+    for node in NODES {
+        site.expect(&["drain", &node.to_string(), "--undo"], true, "was not drained")?;
+    }
+    Ok(())
+}
+
 fn upgrade(site: &Site) -> Result<()> {
     let new = site.path("new");
     fs::write(&new, [fs::read(IMAGE)?, b"new".to_vec()].concat())?;
-    site.expect(&["upgrade", "--rollback"], false, "no upgrade to roll back")?;
     site.expect(&["upgrade", "--image", &new, "--hold"], true, "not finished")?;
     site.expect(&["upgrade", "--rollback"], true, "old image again")?;
+    site.expect(&["upgrade", "--rollback"], false, "no upgrade to roll back")?;
     site.expect(&["upgrade", "--image", &new], true, "upgraded")?;
     site.expect(&["upgrade", "--image", &new], true, "already run")?;
     serves_pages(site, 1)

@@ -49,7 +49,8 @@ impl Site {
         router.0.within(|| Ok(fs::write("/proc/sys/net/ipv4/ip_forward", "1")?))?;
         let mut command = Command::new("dnsmasq");
         let options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --no-ping --domain=test \
-            --local=/test/ --dhcp-authoritative --dhcp-leasefile=leases --dhcp-hostsfile=hosts --log-dhcp";
+            --local=/test/ --dhcp-authoritative --dhcp-leasefile=leases --dhcp-hostsfile=hosts \
+            --dhcp-option=option:T1,5";
         command.args(options.split_whitespace()).current_dir(&folder);
         for net in 1..=SUBNETS {
             let device = format!("tuntap add net{net} mode tap; link set net{net} mtu 1400 up");
@@ -70,7 +71,7 @@ impl Site {
         format!("10.{node}.0.{}", self.hosts[&node])
     }
 
-    /// From its next start on, a machine gets another address.
+    /// A machine gets another address when it starts or renews its lease, which it does every five seconds.
     pub fn renumber(&mut self, node: u16, last_byte: u8) -> Result<()> {
         self.hosts.insert(node, last_byte);
         fs::write(self.folder.join("hosts"), hosts_file(&self.hosts))?;

@@ -1,7 +1,7 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Creates and starts the virtual machine @NAME@ on this host of Proxmox VE.
 # STORAGE (default: local-lvm) and VMID (default: the next free one) say where.
-set -eu
+set -euo pipefail
 cd "$(dirname "$0")"
 [ -e disk.qcow2 ] || { echo "@NAME@ was created already; a node must never run twice" >&2; exit 1; }
 id=${VMID:-$(pvesh get /cluster/nextid)}

@@ -10,8 +10,8 @@ use base64ct::{Base64, Encoding};
 use serde_json::{Map, Value, json};
 
 use super::plan::{File, IMAGE, Node, Plan};
-use crate::cluster::state::{Accel, Reads};
-use crate::cluster::{machine, network};
+use launcher::cluster::state::{Accel, Reads};
+use launcher::cluster::{machine, network};
 
 const HOOK: &str = include_str!("hook.py");
 /// The annotation in which the hook finds QEMU's options.

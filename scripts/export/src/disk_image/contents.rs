@@ -7,7 +7,7 @@ use block::SECTOR_BYTES;
 use bootdisk::{FOLDER, LABEL, RECORD_FILE, Record, SEED_LABEL, Slot, USER_DATA_FILE, mbr};
 
 use super::grub::{self, Grub};
-use crate::image;
+use launcher::image;
 
 const MIB: usize = 1 << 20;
 /// The room for each image, half as much again as an image may take.
@@ -57,7 +57,7 @@ pub(super) fn front(
 }
 
 /// A NoCloud volume.
-pub(in crate::cluster) fn seed(instance: &str, user_data: &[u8]) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn seed(instance: &str, user_data: &[u8]) -> anyhow::Result<Vec<u8>> {
     let (mut volume, meta_data) = (vec![0; SEED_BYTES], format!("instance-id: {instance}\n"));
     let files = [(USER_DATA_FILE.into(), user_data), ("meta-data".into(), meta_data.as_bytes())];
     format(&mut volume, SEED_LABEL, &files).map(|()| volume)

@@ -1,7 +1,7 @@
 //! `export --node`: the files for machines that reach each other by IP, each with one network interface.
 //!
-//! The folder is only needed until the machines exist. From then on the cluster describes itself, and a further
-//! node is prepared by asking it.
+//! The folder is only needed until the machines exist. From then on the cluster describes itself, and a
+//! further node is prepared by asking it.
 
 mod platforms;
 
@@ -19,13 +19,13 @@ use net::addresses::Attachment;
 use serde_json::{Value, json};
 
 use super::{Request, Tool};
-use crate::cluster::members::NUMBER_MAX;
-use crate::cluster::remote::{self, Access, contexts};
-use crate::cluster::state::{Description, Folder, Reads};
-use crate::cluster::token::{self, Http};
-use crate::cluster::up::{self, DISK_MIB_DEFAULT, NODES_MAX};
-use crate::cluster::{append, enter, keys, status, tracing};
-use crate::{file, interrupt, script};
+use launcher::cluster::members::NUMBER_MAX;
+use launcher::cluster::remote::{self, Access, contexts};
+use launcher::cluster::state::{Description, Folder, Reads};
+use launcher::cluster::token::{self, Http};
+use launcher::cluster::up::{self, DISK_MIB_DEFAULT, NODES_MAX};
+use launcher::cluster::{append, enter, keys, status, tracing};
+use launcher::{file, interrupt, script};
 
 /// A boot loader with UEFI needs more than the 64 MiB of a local node.
 const MEMORY_MIB_DEFAULT: u32 = 256;
@@ -92,7 +92,7 @@ struct Plan<'a> {
 /// Writes the files of a new cluster, or those of new nodes for the remote one.
 pub(super) fn run(selected: &Folder, request: &Request) -> anyhow::Result<()> {
     check(request)?;
-    let folder = crate::cluster::absolute(&request.folder)?;
+    let folder = launcher::cluster::absolute(&request.folder)?;
     let is_new = !folder.exists();
     let mut builder = fs::DirBuilder::new();
     builder
@@ -345,8 +345,8 @@ impl<'a> Plan<'a> {
             None => script::anywhere(&format!("--context {name} status")),
         };
         format!(
-            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\nThe files have secrets. Nothing \
-             between the nodes is encrypted, so they need a private network.\n",
+            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\nThe files have secrets. \
+             Nothing between the nodes is encrypted, so they need a private network.\n",
             request.tool.name(),
             status::align(&rows),
             platforms::advice(request.tool, &in_folder(platforms::SHARED_DISK))

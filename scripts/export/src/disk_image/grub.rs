@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 use bootdisk::FOLDER;
 
-use crate::cluster::backup::files::Draft;
+use launcher::cluster::backup::files::Draft;
 
 /// What it does at every start.
 pub(super) const SCRIPT: &str = include_str!("grub.cfg");

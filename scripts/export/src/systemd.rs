@@ -1,7 +1,7 @@
 //! A systemd service for each node, and the one that sets up the network of a host for every tool.
 
-use super::options::Tool;
 use super::plan::{self, File, Node, Plan};
+use crate::Tool;
 
 pub(super) fn files(plan: &Plan, node: &Node) -> Vec<File> {
     let (id, name, network) = (node.id, &plan.cluster.name, network_name(plan));

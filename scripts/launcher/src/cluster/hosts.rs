@@ -6,43 +6,6 @@ use mesh::config::Name;
 use net::addresses::is_on_cluster;
 use serde::{Deserialize, Serialize};
 
-/// What manages the machines on the hosts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub(in crate::cluster) enum Tool {
-    Libvirt,
-    Systemd,
-    Nomad,
-    Kubevirt,
-    Proxmox,
-    Firecracker,
-    Cloud,
-}
-
-impl Tool {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Tool::Libvirt => "libvirt",
-            Tool::Systemd => "systemd",
-            Tool::Nomad => "nomad",
-            Tool::Kubevirt => "kubevirt",
-            Tool::Proxmox => "proxmox",
-            Tool::Firecracker => "firecracker",
-            Tool::Cloud => "cloud",
-        }
-    }
-
-    /// Whether it can be used with `--host`.
-    pub(super) fn takes_hosts(self) -> bool {
-        !matches!(self, Tool::Proxmox | Tool::Firecracker | Tool::Cloud)
-    }
-
-    /// Whether it can be used with `--node`.
-    pub(super) fn takes_addresses(self) -> bool {
-        self == Tool::Libvirt || !self.takes_hosts()
-    }
-}
-
 /// The options of `export`, which are the table `[export]` of a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::Args)]
 #[group(skip)]
@@ -50,19 +13,19 @@ impl Tool {
 pub struct Options {
     /// NAME=ADDRESS[,ZONE]: a host, and the IPv4 address at which the others reach it; repeat it for each
     #[arg(long = "host", value_name = "HOST", value_parser = |text: &str| Host::try_from(text.to_owned()))]
-    pub(in crate::cluster) hosts: Vec<Host>,
+    pub hosts: Vec<Host>,
     /// MTU of the network between the hosts (default 1500)
     #[arg(long, value_name = "BYTES")]
-    pub(in crate::cluster) mtu: Option<u16>,
+    pub mtu: Option<u16>,
     /// Give each node a second network interface on this Linux bridge of its host
     #[arg(long, value_name = "NAME")]
-    pub(in crate::cluster) client_bridge: Option<String>,
+    pub client_bridge: Option<String>,
     /// BASE/PREFIX[,GATEWAY]: node N has the address BASE+N on that interface
     #[arg(long, value_name = "NET", value_parser = |text: &str| ClientNet::try_from(text.to_owned()))]
-    pub(in crate::cluster) client_net: Option<ClientNet>,
+    pub client_net: Option<ClientNet>,
     /// For kubevirt: where you will push the container with the image
     #[arg(long, value_name = "REF")]
-    pub(in crate::cluster) container_image: Option<String>,
+    pub container_image: Option<String>,
 }
 
 impl Options {
@@ -81,17 +44,18 @@ impl Options {
 /// `NAME=ADDRESS[,ZONE]`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(in crate::cluster) struct Host {
+pub struct Host {
     /// Its name for Nomad and Kubernetes, and that of its folder.
-    pub(super) name: String,
+    pub name: String,
     /// Where its tunnels end.
-    pub(super) address: Ipv4Addr,
-    pub(super) zone: Option<String>,
+    pub address: Ipv4Addr,
+    /// Its zone, if it has one.
+    pub zone: Option<String>,
 }
 
 impl Host {
     /// Its name as the value of a label, which has no dots.
-    pub(super) fn label(&self) -> String {
+    pub fn label(&self) -> String {
         self.name.replace('.', "-")
     }
 }
@@ -141,7 +105,7 @@ fn unicast(text: &str) -> Result<Ipv4Addr, String> {
 /// `BASE/PREFIX[,GATEWAY]`: node I has the address BASE + I.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(in crate::cluster) struct ClientNet {
+pub struct ClientNet {
     base: Ipv4Addr,
     prefix: u8,
     gateway: Option<Ipv4Addr>,
@@ -150,20 +114,20 @@ pub(in crate::cluster) struct ClientNet {
 impl ClientNet {
     /// The address of a node, unless it would be outside the network, or that of its gateway. Only the last
     /// byte counts up, as in [`ClientNet::urls`].
-    pub(super) fn address(self, node: u16) -> Option<Ipv4Addr> {
+    pub fn address(self, node: u16) -> Option<Ipv4Addr> {
         let last = self.base.to_bits() | (u32::MAX >> self.prefix.max(24));
         let bits = self.base.to_bits().checked_add(node.into()).filter(|bits| *bits < last)?;
         Some(Ipv4Addr::from_bits(bits)).filter(|address| Some(*address) != self.gateway)
     }
 
     /// The value of `coterie.urls`.
-    pub(super) fn urls(self) -> String {
+    pub fn urls(self) -> String {
         let [a, b, c, d] = self.base.octets();
         format!("http://{a}.{b}.{c}.{{{d}+id}}")
     }
 
     /// The value of `coterie.outside` for this address.
-    pub(super) fn with(self, address: Ipv4Addr) -> String {
+    pub fn with(self, address: Ipv4Addr) -> String {
         let gateway = self.gateway.map_or_else(String::new, |gateway| format!(",{gateway}"));
         format!("{address}/{}{gateway}", self.prefix)
     }

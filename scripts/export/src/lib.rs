@@ -8,18 +8,20 @@
 //! in `hosts`. Exporting again writes the same files, but never a second disk for a node.
 //!
 //! Nodes that need no network of their own take the much shorter way through `machines`.
+#![forbid(unsafe_code)]
 
 mod bundle;
+pub mod disk_image;
 mod kubevirt;
 mod layout;
 mod libvirt;
 mod machines;
 mod nomad;
-mod options;
 mod origin;
 mod plan;
 mod report;
 mod systemd;
+mod tool;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -28,54 +30,54 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use nix::fcntl::{Flock, FlockArg};
 
-use super::state::{Description, Folder, Machine};
-use super::token;
-use super::up::{self, NODES_MAX};
-use crate::arguments::named_path;
-use crate::{image, interrupt};
+use launcher::arguments::named_path;
+use launcher::cluster::hosts::Options;
+use launcher::cluster::state::{Description, Folder, Machine};
+use launcher::cluster::token;
+use launcher::cluster::up::{self, NODES_MAX};
+use launcher::{image, interrupt};
 use layout::Layout;
-pub use options::Options;
-pub(super) use options::Tool;
 use origin::Origin;
 use plan::Plan;
+use tool::Tool;
 
 /// The arguments of `export`.
 #[derive(Debug, clap::Args)]
 pub struct Request {
     /// With --node: proxmox, libvirt, firecracker or cloud. With --host: libvirt, systemd, nomad or kubevirt
-    pub(super) tool: Tool,
+    pub(crate) tool: Tool,
     /// The folder of the export
     #[arg(value_name = "DIR", value_parser = named_path())]
-    pub(super) folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// All options, once [`run`] has merged them.
     #[arg(skip)]
-    pub(super) options: up::Options,
+    pub(crate) options: up::Options,
     #[command(flatten)]
     machines: machines::Options,
     #[command(flatten)]
     hosts: Options,
     #[command(flatten)]
-    pub(super) changes: Changes,
+    pub(crate) changes: Changes,
     /// Print the result as JSON
     #[arg(long = "json")]
-    pub(super) is_json: bool,
+    pub(crate) is_json: bool,
 }
 
 /// What an export does once, unlike options, which it remembers.
 #[derive(Debug, Default, clap::Args)]
-pub(super) struct Changes {
+pub(crate) struct Changes {
     /// Export the stopped cluster of --name with its data, and delete it here
     #[arg(long = "move")]
-    pub(super) moves: bool,
+    pub(crate) moves: bool,
     /// Replace the image of an earlier export with that of this command
     #[arg(long = "upgrade")]
-    pub(super) upgrades: bool,
+    pub(crate) upgrades: bool,
     /// Add a node on this host to an earlier export
     #[arg(long, value_name = "HOST")]
-    pub(super) add: Vec<String>,
+    pub(crate) add: Vec<String>,
     /// Forget a node that has left the cluster by 'raft remove'
     #[arg(long, value_name = "NODE")]
-    pub(super) remove: Vec<String>,
+    pub(crate) remove: Vec<String>,
 }
 
 /// Creates or updates an export. `local` is the cluster of `--name`, which need not exist.
@@ -92,9 +94,12 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
             .for_each(|it| eprintln!("warning: {it}"));
         return machines::run(&local, request);
     }
-    ensure!(super::remote::current().is_none(), "a remote cluster gets new nodes with --node");
+    ensure!(
+        launcher::cluster::remote::current().is_none(),
+        "a remote cluster gets new nodes with --node"
+    );
     ensure!(request.machines.bridge.is_none(), "--bridge needs --node");
-    let folder = super::absolute(&request.folder)?;
+    let folder = launcher::cluster::absolute(&request.folder)?;
     let is_new = !folder.exists();
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
     let _lock = lock(&folder)?;
@@ -156,7 +161,7 @@ fn add(cluster: &mut Description, layout: &mut Layout, host: &str) -> anyhow::Re
     ensure!(cluster.nodes.len() < NODES_MAX.into(), "a cluster can have up to {NODES_MAX} nodes");
     layout.assign(cluster.next_node, host, cluster);
     cluster.nodes.insert(cluster.next_node);
-    super::handover::invite(cluster, cluster.next_node);
+    launcher::cluster::handover::invite(cluster, cluster.next_node);
     cluster.next_node += 1;
     Ok(())
 }

@@ -5,15 +5,15 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::bundle::{self, KUBEVIRT};
-use super::options::Tool;
 use super::origin::STATE;
 use super::plan::{Node, Plan};
-use crate::cluster::token;
-use crate::script;
+use crate::Tool;
+use launcher::cluster::token;
+use launcher::script;
 
 pub(super) fn to_json(plan: &Plan, folder: &Path, warnings: &[String]) -> Value {
     let path = |file: &Path| folder.join(file).to_string_lossy().into_owned();
-    let host = |host: &super::options::Host| {
+    let host = |host: &launcher::cluster::hosts::Host| {
         json!({
             "name": host.name,
             "address": host.address.to_string(),

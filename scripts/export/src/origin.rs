@@ -13,15 +13,15 @@ use anyhow::{Context, ensure};
 use super::layout::Layout;
 use super::plan::IMAGE;
 use super::{Request, wanted_image};
-use crate::cluster::backup::files;
-use crate::cluster::disks::{self, Format};
-use crate::cluster::launch::Progress;
-use crate::cluster::state::{self, Accel, Clients, Description, Folder, Net};
-use crate::cluster::up::{self, AccelOption, Options};
-use crate::cluster::{
+use launcher::cluster::backup::files;
+use launcher::cluster::disks::{self, Format};
+use launcher::cluster::launch::Progress;
+use launcher::cluster::state::{self, Accel, Clients, Description, Folder, Net};
+use launcher::cluster::up::{self, AccelOption, Options};
+use launcher::cluster::{
     change, machine, moved, network, process, state_dir, status, tracing, upgrade,
 };
-use crate::{image, script};
+use launcher::{image, script};
 
 /// The folders of the state, and of one that is being made.
 pub(super) const STATE: &str = "state";

@@ -1,6 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Runs @NAME@ in Firecracker until it stops or restarts. Its disk is in this folder.
-set -eu
+set -euo pipefail
 cd "$(dirname "$0")"
 exec 9>>lock
 flock -n 9 || { echo "@NAME@ is running already" >&2; exit 1; }

@@ -7,11 +7,11 @@ use anyhow::{Context, ensure};
 use node::{Collector, Settings};
 
 use super::layout::{self, Layout};
-use super::options::Host;
-use crate::cluster::disks::{self, Format};
-use crate::cluster::state::{Description, Machine, Net};
-use crate::cluster::upgrade::HOLD_KEY;
-use crate::cluster::{append, machine, network};
+use launcher::cluster::disks::{self, Format};
+use launcher::cluster::hosts::Host;
+use launcher::cluster::state::{Description, Machine, Net};
+use launcher::cluster::upgrade::HOLD_KEY;
+use launcher::cluster::{append, machine, network};
 
 /// The name of the image in the folders of an export, and on the hosts.
 pub(super) const IMAGE: &str = "coterie-node";

@@ -10,14 +10,15 @@ use backup::Shape;
 use base::NodeId;
 use block::SECTOR_BYTES;
 
-use super::options::{Host, Tool};
 use super::plan::{File, IMAGE, Node, Plan};
 use super::{kubevirt, libvirt, nomad, origin, systemd};
-use crate::cluster::backup::collecting::cluster_id;
-use crate::cluster::backup::files::{self, Watched};
-use crate::cluster::machine;
-use crate::cluster::state::Accel;
-use crate::file;
+use crate::Tool;
+use launcher::cluster::backup::collecting::cluster_id;
+use launcher::cluster::backup::files::{self, Watched};
+use launcher::cluster::hosts::Host;
+use launcher::cluster::machine;
+use launcher::cluster::state::Accel;
+use launcher::file;
 
 const SCRIPT: &str = include_str!("host.sh");
 /// The folder of the objects for KubeVirt.

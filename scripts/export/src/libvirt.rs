@@ -1,8 +1,8 @@
 //! A libvirt domain for each node (<https://libvirt.org/formatdomain.html>).
 
 use super::plan::{File, Node, Plan};
-use crate::cluster::state::{Accel, Reads};
-use crate::cluster::{machine, network};
+use launcher::cluster::state::{Accel, Reads};
+use launcher::cluster::{machine, network};
 
 pub(super) fn files(plan: &Plan, node: &Node) -> Vec<File> {
     vec![File::text(format!("{}.xml", node.name), domain(plan, node))]

@@ -1,6 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Creates and starts the domain @NAME@ on this host of libvirt.
-set -eu
+set -euo pipefail
 cd "$(dirname "$0")"
 disk=/var/lib/libvirt/images/@NAME@.qcow2
 if [ ! -e disk.qcow2 ] || [ -e "$disk" ]; then

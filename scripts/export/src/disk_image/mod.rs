@@ -15,13 +15,13 @@ use base::notation::Unit;
 use bootdisk::{USER_DATA_MAX_BYTES, UserData};
 use serde_json::json;
 
-use super::backup::files::Draft;
-use super::up::{self, DISK_MIB_DEFAULT};
-use super::upgrade;
-use crate::arguments::{absolute_file, absolute_path, amount};
-use crate::{image, interrupt};
-pub(super) use contents::seed;
+pub(crate) use contents::seed;
 use grub::Grub;
+use launcher::arguments::{absolute_file, absolute_path, amount};
+use launcher::cluster::backup::files::Draft;
+use launcher::cluster::up::{self, DISK_MIB_DEFAULT};
+use launcher::cluster::upgrade;
+use launcher::{image, interrupt};
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
@@ -49,7 +49,7 @@ pub struct Options {
 /// The format of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Format {
+pub(crate) enum Format {
     Raw,
     /// Compressed.
     Qcow2,
@@ -103,32 +103,20 @@ fn read_user_data(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The image of `--image`, or else that of this command, if it can be configured by user data.
-pub(super) fn read_image(given: Option<&Path>) -> anyhow::Result<Vec<u8>> {
-    let path = given.map_or_else(|| image::prepare(false), |path| Ok(path.into()))?;
-    upgrade::check_is_image(&path)?;
-    ensure!(
-        image::knows_setting(&path, "coterie.boot"),
-        "{} is damaged, or too old to boot from a disk",
-        path.display()
-    );
-    Ok(image::read(&path)?.content.clone())
-}
-
 /// Writes disks with the same image.
-pub(super) struct Maker {
+pub(crate) struct Maker {
     grub: Grub,
     image: Vec<u8>,
     data_mib: u32,
 }
 
 impl Maker {
-    pub(super) fn new(image: Option<&Path>, data_mib: u32) -> anyhow::Result<Maker> {
-        Ok(Maker { grub: Grub::make()?, image: read_image(image)?, data_mib })
+    pub(crate) fn new(image: Option<&Path>, data_mib: u32) -> anyhow::Result<Maker> {
+        Ok(Maker { grub: Grub::make()?, image: upgrade::read_bootable(image)?, data_mib })
     }
 
     /// The file only appears when it is complete. It is private if it has user data, which may have keys.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         path: &Path,
         format: Format,

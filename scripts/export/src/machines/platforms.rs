@@ -6,11 +6,11 @@ use std::path::Path;
 use anyhow::Context;
 
 use super::{Node, Request, Tool};
-use crate::cluster::disk_image::{self, Format, Maker};
-use crate::cluster::export::bundle::replace;
-use crate::cluster::export::plan::IMAGE;
-use crate::cluster::up::AccelOption;
-use crate::file::{PRIVATE, SHARED};
+use crate::bundle::replace;
+use crate::disk_image::{self, Format, Maker};
+use crate::plan::IMAGE;
+use launcher::cluster::up::AccelOption;
+use launcher::file::{PRIVATE, SHARED};
 
 /// The disk image for all rented machines.
 pub(super) const SHARED_DISK: &str = "coterie.qcow2";
@@ -38,7 +38,7 @@ impl<'a> Writer<'a> {
         let (image, shared) = (request.options.image.as_deref(), folder.join(SHARED_DISK));
         let maker = || Maker::new(image, request.disk_mib());
         let boot = match request.tool {
-            Tool::Firecracker => Boot::Kernel(disk_image::read_image(image)?),
+            Tool::Firecracker => Boot::Kernel(launcher::cluster::upgrade::read_bootable(image)?),
             Tool::Cloud if shared.exists() => {
                 eprintln!(
                     "{} is kept; delete it first if the cluster was upgraded since",
@@ -90,7 +90,7 @@ impl<'a> Writer<'a> {
             ("@MEMORY_MIB@", request.memory_mib().to_string()),
             ("@DISK_MIB@", request.disk_mib().to_string()),
             ("@DOMAIN@", if is_emulated { "qemu" } else { "kvm" }.into()),
-            ("@CPU@", if is_emulated { "maximum" } else { "host-model" }.into()),
+            ("cratePU@", if is_emulated { "maximum" } else { "host-model" }.into()),
         ];
         values.iter().fold(template.into(), |text, (name, value)| text.replace(name, value))
     }

@@ -9,9 +9,10 @@ use anyhow::{Context, ensure};
 use bft::{FaultBound, Quorums};
 use serde::{Deserialize, Serialize};
 
-use super::options::{Host, Options, Tool};
-use crate::cluster::membership::{is_majority, names};
-use crate::cluster::state::Description;
+use crate::Tool;
+use launcher::cluster::hosts::{Host, Options};
+use launcher::cluster::membership::{is_majority, names};
+use launcher::cluster::state::Description;
 
 /// The most hosts. They have the last addresses of the cluster's network, …
 const HOSTS_MAX: u8 = 64;
