@@ -170,6 +170,7 @@ pub const ALL: &[Test] = &[
     default("endpoint", 90, endpoint::local_cluster),
     full("kvm-q35", 600, hypervisors::kvm::q35),
     full("kvm-microvm", 600, hypervisors::kvm::microvm),
+    full("kvm-firecracker", 600, hypervisors::kvm::firecracker),
     full("lease-saved", 120, hypervisors::leader_saved),
     full("packets", 150, packets::arrive),
     full("tcp-loss", 180, packets::losses),

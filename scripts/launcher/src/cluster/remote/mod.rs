@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use backup::Keys;
@@ -19,13 +20,15 @@ use serde::{Deserialize, Serialize};
 
 use super::state::{Description, Folder, LedgerMembers, Services};
 use super::token::Http;
-use super::{client, keys, machine as local, state_dir, status};
+use super::{client, keys, machine as local, state_dir};
 use crate::{file, script};
 
 /// In the state directory: what commands remember about remote clusters, none of which they need to begin.
 const FOLDERS: &str = ".remote";
 /// The address of a node that nobody knows. Connections to it fail at once.
 const NOWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// Once an endpoint has answered, a command waits no longer for the next one.
+const GRACE: Duration = Duration::from_millis(500);
 
 static CHOSEN: OnceLock<Remote> = OnceLock::new();
 
@@ -229,19 +232,30 @@ impl Remote {
         Ok(console)
     }
 
-    /// Asks all endpoints. One may be a node that was removed, or has not joined yet.
-    fn find_best_informed(&self) -> anyhow::Result<(SocketAddr, Console)> {
-        let endpoints = &self.access.endpoints;
-        let answers = status::at_once(0..endpoints.len() as u16, |index| {
-            let address = resolve(&endpoints[usize::from(index)])?;
-            let console = self.ask(address)?;
-            anyhow::Ok((client::raft_status(address)?["commit_index"].as_u64(), address, console))
-        });
+    /// Asks all endpoints. One may be a node that was removed, or has not joined yet, or is gone for good.
+    fn find_best_informed(&'static self) -> anyhow::Result<(SocketAddr, Console)> {
+        let (sender, answers) = mpsc::channel();
+        for endpoint in &self.access.endpoints {
+            let sender = sender.clone();
+            let ask = move || {
+                let address = resolve(endpoint)?;
+                let console = self.ask(address)?;
+                anyhow::Ok((
+                    client::raft_status(address)?["commit_index"].as_u64(),
+                    address,
+                    console,
+                ))
+            };
+            std::thread::spawn(move || sender.send(ask().context(endpoint)).is_ok());
+        }
+        drop(sender);
         let (mut found, mut failures) = (Vec::new(), String::new());
-        for (endpoint, answer) in endpoints.iter().zip(answers) {
+        while let Ok(answer) =
+            answers.recv_timeout(if found.is_empty() { Duration::MAX } else { GRACE })
+        {
             match answer {
                 Ok(answer) => found.push(answer),
-                Err(error) => failures += &format!("\n  {endpoint}: {error:#}"),
+                Err(error) => failures += &format!("\n  {error:#}"),
             }
         }
         found.sort_by_key(|(commit, ..)| *commit);

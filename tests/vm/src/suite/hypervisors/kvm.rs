@@ -1,4 +1,4 @@
-//! Three nodes on real KVM, inside an emulated host: `tests/vm/hosts/kvm` runs there.
+//! Three nodes on real KVM, inside an emulated host: a script of `tests/vm/hosts` runs there.
 
 use std::process::Command;
 
@@ -9,19 +9,25 @@ use super::World;
 use crate::suite::{require, require_guests};
 
 pub fn q35(_: &mut World) -> Result<()> {
-    run("q35")
+    run(&["tests/vm/hosts/kvm", "q35"])
 }
 
 pub fn microvm(_: &mut World) -> Result<()> {
-    run("microvm")
+    run(&["tests/vm/hosts/kvm", "microvm"])
 }
 
-fn run(machine: &str) -> Result<()> {
+pub fn firecracker(_: &mut World) -> Result<()> {
+    run(&["tests/vm/hosts/firecracker"])
+}
+
+fn run(script: &[&str]) -> Result<()> {
     let has_all = ["apt-get", "cpio", "socat", "redis-cli"].into_iter().all(program::is_installed);
     require(has_all, "Debian, cpio and socat (scripts/setup --hosts --peers)")?;
     require_guests()?;
-    let words = ["--timeout", "570", "tests/vm/hosts/kvm", machine];
-    let status = Command::new("scripts/peers/nested-kvm").args(words).status()?;
+    let status = Command::new("scripts/peers/nested-kvm")
+        .args(["--timeout", "570"])
+        .args(script)
+        .status()?;
     ensure!(status.success(), "the test on the emulated host has ended with {status}");
     Ok(())
 }

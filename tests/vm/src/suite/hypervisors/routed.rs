@@ -80,7 +80,10 @@ fn under_load(site: &Site, name: &str, event: impl FnOnce() -> Result<()>) -> Re
 pub fn operated(world: &mut World) -> Result<()> {
     let mut site = found(world)?;
     under_load(&site, "work", || work(&site))?;
-    site.expect(&["logs", "2"], true, "has an MTU of 1400")?;
+    site.expect(&["logs", "2"], true, "the address is 10.2.0.10/24")?;
+    let is_logged =
+        site.guests.values().any(|guest| guest.printed().contains("has an MTU of 1400"));
+    ensure!(is_logged, "no node has found the MTU");
     change_address(&mut site)?;
     back_up_while_busy(&site)?;
     under_load(&site, "killed", || kill_upgrade(&site))?;
