@@ -4,6 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use crypto::Keyring;
 use ledger::{Archived, Author, Decision, Epoch, Fault, LINK_SERIAL, Ledger, Request, Verifier};
 use ledger_service::entry_proof;
 use serde::{Deserialize, Serialize};
@@ -38,8 +39,8 @@ impl Link {
     }
 
     /// The link in the first decision of a ledger, if there is one.
-    fn of(decision: &Decision) -> Option<Link> {
-        let request = Request::read(decision.batch.requests().first()?).ok()?;
+    fn of(decision: &Decision, founders: &Keyring) -> Option<Link> {
+        let request = Request::open(decision.batch.requests().first()?, founders)?;
         let is_link = matches!(request.author, Author::Gateway(_)) && request.serial == LINK_SERIAL;
         let entry = request.entries.first().filter(|_| is_link)?;
         serde_json::from_slice(entry).ok().map(|entry: LinkEntry| entry.previous_ledger)
@@ -94,9 +95,9 @@ impl Chain {
         self.epochs.extend(epoch.cloned());
         let after = self.verifier.ledger().length();
         match Archived::decode(kind, payload) {
-            Ok(Archived::Decision { decision, is_clean }) => {
-                if is_clean && decision.certificate.sequence.0 == 1 {
-                    self.previous = Link::of(&decision);
+            Ok(Archived::Decision { decision, .. }) => {
+                if decision.certificate.sequence.0 == 1 {
+                    self.previous = Link::of(&decision, &self.keys.keyring);
                 }
                 if let Some((before, position)) = before.zip(self.wanted).filter(|it| it.1 <= after)
                 {

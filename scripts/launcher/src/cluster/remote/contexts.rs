@@ -76,10 +76,15 @@ pub fn add(name: &str) -> anyhow::Result<()> {
     let remote = super::current().context("name a node of the cluster with --endpoint URL")?;
     let description = remote.description().context("the cluster has not answered")?;
     let mut access = Access { cluster: Some(description.id.clone()), ..remote.access.clone() };
-    let given = Vec::from_iter(access.endpoints.iter().flat_map(|it| super::resolve(it)));
-    let others =
-        description.node_numbers().map(|node| remote.http(node)).filter(|it| !given.contains(it));
-    access.endpoints.extend(others.filter_map(super::shown).map(|it| format!("http://{it}")));
+    let mut members = Vec::from_iter(description.node_numbers().map(|node| remote.http(node)));
+    // Names stay names, and nodes that have left are forgotten.
+    access.endpoints.retain(|url| {
+        let address = super::resolve(url).ok();
+        members.extract_if(.., |it| Some(*it) == address).count() > 0
+    });
+    access
+        .endpoints
+        .extend(members.into_iter().filter_map(super::shown).map(|it| format!("http://{it}")));
     access.token = access.token.or(find(name)?.and_then(|it| it.token));
     save(name, &access)?;
     let (option, default) = (format!("--context {name}"), command(&format!("use {name}")));

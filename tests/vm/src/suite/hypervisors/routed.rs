@@ -265,5 +265,7 @@ pub fn restored(world: &mut World) -> Result<()> {
         resp::append(&mut connect(&site, 3)?, "later")? == 2,
         "the ledger does not begin with the link"
     );
+    // The old ledger was only in the state of the command that has restored it.
+    site.expect(&["backup", &site.path("backup")], false, "the earlier ledger of cluster")?;
     site.expect(&["restore", &name], false, "only restored into an empty cluster").map(drop)
 }
