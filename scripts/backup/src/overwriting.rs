@@ -6,12 +6,14 @@ use std::io::{Read, Seek};
 use anyhow::{Context, ensure};
 use base::{ClusterId, LogIndex, NodeId, Term};
 use raft::Configuration;
-use store::SnapshotMeta;
+use store::{Partition, SnapshotMeta};
 
 use crate::device::Device;
-use crate::disk::NodeDisk;
+use crate::disk::{LogEnd, NodeDisk, Replayed};
 use crate::file::Backup;
 use crate::founding::{INDEX_GAP, Shape};
+use crate::log::Location;
+use crate::manifest::Contents;
 use crate::state::State;
 
 /// Far more than an empty cluster has, and enough for a state that is restored already. It is only reserved.
@@ -21,6 +23,16 @@ const MEMORY_BYTES: usize = 2_304 << 20;
 #[derive(Debug, thiserror::Error)]
 #[error("node {0} has data already")]
 pub struct NotEmpty(NodeId);
+
+/// What a disk has before it is written.
+struct Found {
+    end: LogEnd,
+    latest_term: Term,
+    members: Vec<u8>,
+    log: Location,
+    images: Option<Partition>,
+    has_ledger: bool,
+}
 
 impl<R: Read + Seek> Backup<R> {
     fn first_index(&self) -> LogIndex {
@@ -33,7 +45,8 @@ impl<R: Read + Seek> Backup<R> {
         let it = state.contents();
         let is_empty =
             it.keys + it.services + it.routes + it.containers == 0 && state.images().is_empty();
-        is_empty && state.index() < self.first_index() || state.index() == self.first_index()
+        is_empty && state.index() < self.first_index()
+            || it == Contents { index: self.first_index().0, ..self.state.contents() }
     }
 
     /// Writes the disks of all members, which do not use them, and reads them back. Returns the index after
@@ -46,52 +59,55 @@ impl<R: Read + Seek> Backup<R> {
         cluster: ClusterId,
         disks: &mut [(NodeId, D)],
     ) -> anyhow::Result<LogIndex> {
-        let (mut places, mut term, mut latest) = (Vec::new(), Term(self.manifest.term), None);
-        let mut shape = Shape {
+        let found = disks.iter().map(|(id, disk)| self.examine(disk, cluster, *id));
+        let found = found.collect::<anyhow::Result<Vec<_>>>()?;
+        let meta = self.common_snapshot(&found, disks.iter().map(|(id, _)| *id).collect())?;
+        self.state.skip_to(meta.index);
+        let shares = self.place_images(Shape {
             nodes: disks.len() as u16,
-            disk_sectors: u64::MAX,
-            has_ledger: false,
+            disk_sectors: disks.iter().map(|(_, disk)| disk.sectors()).min().unwrap_or_default(),
+            has_ledger: found.iter().any(|it| it.has_ledger),
             has_images: true,
-        };
-        for (id, device) in &*disks {
-            let disk = NodeDisk::open(device, cluster, *id)?;
-            let found = disk
-                .replay(None, MEMORY_BYTES)
-                .with_context(|| format!("the disk of node {id}"))?;
-            ensure!(self.may_replace(&found.state), NotEmpty(*id));
-            let is_written = found.end.index == self.first_index();
-            // All get the same term, also if some have it from an interrupted attempt.
-            term = term.max(if is_written { found.term } else { Term(found.latest_term.0 + 1) });
-            latest = latest.max(Some((found.end, found.members)));
-            shape.disk_sectors = shape.disk_sectors.min(device.sectors());
-            shape.has_ledger |= disk.has_ledger();
-            places.push((
-                disk.log_location(),
-                disk.images_partition(),
-                is_written.then_some(found.term),
-            ));
-        }
-        ensure!(
-            places.iter().all(|(.., written)| written.is_none_or(|it| it == term)),
-            "some nodes have run since an earlier attempt"
-        );
-        let mut members = latest.context("there are no nodes")?.1;
-        if members.is_empty() {
-            Configuration::of_voters(disks.iter().map(|(id, _)| *id).collect())
-                .encode(&mut members);
-        }
-        self.state.skip_to(self.first_index());
-        let meta = SnapshotMeta { index: self.state.index(), term, configuration: members.into() };
-        let shares = self.place_images(shape)?;
-        for (((id, disk), (location, images, written)), share) in
-            disks.iter_mut().zip(places).zip(shares)
-        {
-            self.write_images(disk, images, &share)
-                .and_then(|()| {
-                    if written.is_some() { Ok(()) } else { self.write_state(disk, location, &meta) }
-                })
-                .with_context(|| format!("the disk of node {id}"))?;
+        })?;
+        for (((id, disk), found), share) in disks.iter_mut().zip(found).zip(shares) {
+            let name = || format!("the disk of node {id}");
+            self.write_images(disk, found.images, &share).with_context(name)?;
+            if found.end.index != meta.index {
+                self.write_state(disk, found.log, &meta).with_context(name)?;
+            }
         }
         Ok(meta.index)
+    }
+
+    fn examine(
+        &self,
+        device: &dyn Device,
+        cluster: ClusterId,
+        id: NodeId,
+    ) -> anyhow::Result<Found> {
+        let disk = NodeDisk::open(device, cluster, id)?;
+        let Replayed { state, end, latest_term, members, .. } =
+            disk.replay(None, MEMORY_BYTES).with_context(|| format!("the disk of node {id}"))?;
+        ensure!(self.may_replace(&state), NotEmpty(id));
+        let (log, images, has_ledger) =
+            (disk.log_location(), disk.images_partition(), disk.has_ledger());
+        Ok(Found { end, latest_term, members, log, images, has_ledger })
+    }
+
+    /// What all logs begin with: a new term, unless an interrupted attempt has given one to some disks.
+    fn common_snapshot(&self, found: &[Found], nodes: Vec<NodeId>) -> anyhow::Result<SnapshotMeta> {
+        let index = self.first_index();
+        let seen = found.iter().map(|it| it.latest_term).max().context("there are no nodes")?;
+        let term = match found.iter().find(|it| it.end.index == index) {
+            Some(written) => written.end.term,
+            None => Term(self.manifest.term.max(seen.0 + 1)),
+        };
+        ensure!(seen <= term, "some nodes have run since an earlier attempt");
+        let mut members =
+            found.iter().max_by_key(|it| it.end).map(|it| it.members.clone()).unwrap_or_default();
+        if members.is_empty() {
+            Configuration::of_voters(nodes).encode(&mut members);
+        }
+        Ok(SnapshotMeta { index, term, configuration: members.into() })
     }
 }

@@ -3,6 +3,7 @@
 mod audits;
 mod files;
 mod ledgers;
+mod overwriting;
 mod states;
 
 use std::io::Cursor;
