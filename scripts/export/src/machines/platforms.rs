@@ -90,7 +90,7 @@ impl<'a> Writer<'a> {
             ("@MEMORY_MIB@", request.memory_mib().to_string()),
             ("@DISK_MIB@", request.disk_mib().to_string()),
             ("@DOMAIN@", if is_emulated { "qemu" } else { "kvm" }.into()),
-            ("cratePU@", if is_emulated { "maximum" } else { "host-model" }.into()),
+            ("@CPU@", if is_emulated { "maximum" } else { "host-model" }.into()),
         ];
         values.iter().fold(template.into(), |text, (name, value)| text.replace(name, value))
     }
