@@ -33,6 +33,8 @@ const STORE_MIN_BYTES: usize = RESERVE_BYTES + ClientMemory::MIN.values + 256 * 
 /// The store of release 0.2.0 on the smallest machine, with its hash table. That data must still fit,
 /// although the image has grown.
 const STORE_RELEASED_BYTES: usize = 3_920_000;
+/// On the smallest machine the log shrinks for that, but it keeps room for two of the longest entries.
+const LOG_MIN_BYTES: usize = 2 * (limits::ENTRY_PAYLOAD_MAX_BYTES + limits::ENTRY_OVERHEAD_BYTES);
 /// A node accepts one more connection for this much additional memory.
 const BYTES_PER_CONNECTION: usize = 20 * KIB;
 /// Even when all connections are open, one in so many can have large buffers …
@@ -105,7 +107,9 @@ impl MemoryPlan {
 
             tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
         };
-        let spare = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES);
+        let needed = plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES;
+        plan.log = plan.log.saturating_sub(needed.saturating_sub(heap_bytes)).max(LOG_MIN_BYTES);
+        let spare = heap_bytes.saturating_sub(needed);
         plan.writes = (plan.writes + spare).min(limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
         plan.store = rest - rest / TABLE_PART;
@@ -209,10 +213,10 @@ mod tests {
     }
 
     #[test]
-    fn a_larger_image_takes_from_pending_writes_before_it_takes_from_the_data() {
+    fn a_larger_image_takes_from_writes_and_the_log_before_it_takes_from_the_data() {
         // The heap and the store of release 0.2.0 on a machine of 32 MiB.
         let (heap, store) = (24_215_552, 3_828_759);
-        for growth in [0, 512 * KIB, MIB] {
+        for growth in [0, 512 * KIB, MIB, MIB + 512 * KIB] {
             let plan = MemoryPlan::of(heap - growth).expect("it is enough");
             assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
         }

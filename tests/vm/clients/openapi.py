@@ -205,6 +205,20 @@ def nodes(cluster):
     cluster.ask("delete", "/v1/links/disconnected", node=3)
 
 
+def machine(cluster):
+    """These nodes do not boot from a disk, so they only refuse images. The test 'boot-trial' has the rest."""
+    middle = cluster.get("/v1/machine")["disk_sectors"] // 2
+    cluster.get("/v1/machine/disk?sector=0&count=2")
+    key = cluster.get("/v1/ledger/keys")["members"]["1"]
+    cluster.ask("post", f"/v1/machine/ledger/invitation?node=9&key={key}")
+    for method, path in [("put", "image"), ("post", "image/try"), ("post", "image/confirm")]:
+        query = f"?sha256={key}" if method == "put" else ""
+        cluster.ask(method, f"/v1/machine/{path}{query}", "" if method == "post" else "x", status=409)
+        cluster.unused.remove((method, f"/v1/machine/{path}"))
+    cluster.ask("post", "/v1/machine/disk/seize", node=3)
+    cluster.ask("put", f"/v1/machine/disk?sector={middle}", bytes(512), node=3)
+
+
 def main(port, token_file, module):
     jsonschema.Draft4Validator(META).validate(SPEC)
     resolved(SPEC)
@@ -212,17 +226,20 @@ def main(port, token_file, module):
         declared = [parameter["name"] for parameter in item.get("parameters", [])]
         assert re.findall("{(.*?)}", path) == declared, f"{path} declares {declared}"
     cluster = Cluster(int(port), Path(token_file).read_text().strip())
+    cluster.ask("post", "/v1/machine/ledger/link", "{}")
     store_and_ledger(cluster)
     traces(cluster)
     items = mesh(cluster) + containers(cluster, Path(module).read_bytes())
     events(cluster)
     needs_more = {"/v1/events", "/v1/ledger/consistency", "/v1/mesh/explain", "/v1/raft/replication"}
+    needs_more.add("/v1/machine/disk")
     for path, item in SPEC["paths"].items():
         if "get" in item and "{" not in path and path not in needs_more:
             cluster.get(path)
     for path in items:
         cluster.ask("delete", path)
     nodes(cluster)
+    machine(cluster)
     assert not cluster.unused, f"never used: {sorted(cluster.unused)}"
 
 
