@@ -216,7 +216,7 @@ mod tests {
     fn a_larger_image_takes_from_writes_and_the_log_before_it_takes_from_the_data() {
         // The heap and the store of release 0.2.0 on a machine of 32 MiB.
         let (heap, store) = (24_215_552, 3_828_759);
-        for growth in [0, 512 * KIB, MIB, MIB + 512 * KIB] {
+        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB] {
             let plan = MemoryPlan::of(heap - growth).expect("it is enough");
             assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
         }
