@@ -90,7 +90,8 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
     up::check(&request.options).map_err(anyhow::Error::msg)?;
     if !request.tool.takes_hosts() || !request.machines.addresses.is_empty() {
         without_effect(&Description::example(""), &request.options)
-            .iter()
+            .into_iter()
+            .chain(machines::without_effect(&request.options))
             .for_each(|it| eprintln!("warning: {it}"));
         return machines::run(&local, request);
     }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::{Request, Tool};
 use launcher::cluster::members::NUMBER_MAX;
 use launcher::cluster::remote::{self, Access, contexts};
-use launcher::cluster::state::{Description, Folder, Reads};
+use launcher::cluster::state::{Description, Folder, LedgerMembers, Reads};
 use launcher::cluster::token::{self, Http};
 use launcher::cluster::up::{self, DISK_MIB_DEFAULT, NODES_MAX};
 use launcher::cluster::{append, enter, keys, status, tracing};
@@ -116,6 +116,16 @@ pub(super) fn run(selected: &Folder, request: &Request) -> anyhow::Result<()> {
 
 fn entries(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// Warnings about what only applies to exports for hosts.
+pub(super) fn without_effect(options: &up::Options) -> impl Iterator<Item = String> {
+    let given = [
+        ("--disk-dir", options.disk_dir.is_some()),
+        ("--ledger-members fixed", options.ledger_members == Some(LedgerMembers::Fixed)),
+    ];
+    let given = given.into_iter().filter(|(_, is_given)| *is_given);
+    given.map(|(name, _)| format!("{name} has no effect with --node"))
 }
 
 fn check(request: &Request) -> anyhow::Result<()> {

@@ -259,6 +259,12 @@ pub fn platforms(world: &mut World) -> Result<()> {
         Ok(())
     };
 
+    let (folder, state) = (bench.path("warned"), bench.path("state-warned"));
+    let words =
+        ["export", "cloud", &folder, "--node", "10.0.2.15", "--image", IMAGE, "--state", &state];
+    let unused = ["--disk-dir", "/srv", "--ledger-members", "fixed"];
+    bench.cluster.warns(&[&words[..], &unused].concat(), &["--disk-dir has no", "fixed has no"])?;
+
     // What `qm` makes of the script's options: x86-64-v2-AES, and transitional devices behind bridges.
     let folder = export("proxmox")?;
     check(
