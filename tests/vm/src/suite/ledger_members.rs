@@ -32,8 +32,10 @@ fn under_load(
     work: impl FnOnce(&AtomicU16) -> Result<()>,
 ) -> Result<Duration> {
     let gateway = AtomicU16::new(node);
+    // Before the work begins, so that each append that it may delay is timed.
+    let first = cluster.append(node, "load")?;
     let write = || {
-        let (mut longest, mut last) = (Duration::ZERO, cluster.append(node, "load")?);
+        let (mut longest, mut last) = (Duration::ZERO, first);
         while let node @ 1.. = gateway.load(Ordering::Relaxed) {
             let began = clock::now();
             ensure!(cluster.append(node, "load")? == last + 1, "entry {last} is repeated or lost");
