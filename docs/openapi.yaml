@@ -1151,8 +1151,8 @@ components:
     RaftStatus:
       type: object
       required: [id, role, membership, health, health_reason, admission, joining, leader, term, vote,
-        commit_index, last_applied, last_index, persisted_index, reads, damage, same_number, snapshot,
-        clock_skew, peers, warnings]
+        commit_index, last_applied, last_index, persisted_index, reads, links, damage, same_number,
+        snapshot, clock_skew, peers, warnings]
       properties:
         warnings: {type: string, nullable: true}
         id: {type: integer}
@@ -1171,6 +1171,7 @@ components:
         last_index: {type: integer}
         persisted_index: {type: integer}
         reads: {type: string, enum: [index, lease]}
+        links: {type: string, enum: [encrypted, mixed, clear]}
         damage: {type: string, nullable: true}
         same_number: {type: string, nullable: true}
         snapshot: {type: string, nullable: true}

@@ -192,6 +192,11 @@ impl Resolver {
         }
     }
 
+    /// Replaces the secret random bits.
+    pub fn reseed(&mut self, entropy: u128) {
+        self.secret = entropy;
+    }
+
     /// Resolves these names from now on, and forgets all others. They may repeat.
     pub fn set_names(&mut self, names: &mut dyn Iterator<Item = &str>, now: Instant) {
         let problem = if self.servers.is_empty() { Problem::NoServer } else { Problem::Pending };

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use base::Prng;
+use crypto::{LinkKey, Random};
 use pool::{PAGE_BYTES, Pool};
 use service::{BootDisk, DiskLayout, Identity, Machine, Start, Stop, Volume, VolumeDefinition};
 use store::{Kind, Partition};
@@ -35,8 +36,13 @@ pub struct Hardware {
     pub identity: Option<Identity>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
-    /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
-    pub entropy: u128,
+    /// Its key for the links, if it was given one.
+    pub link_key: Option<LinkKey>,
+    /// For secrets. Unlike the seed, it cannot be worked out from what the node sends.
+    pub random: Random,
+    /// Bits that differ between two copies of the machine, for when it may have been restored from a
+    /// snapshot.
+    pub fresh_bits: fn() -> Vec<u8>,
     /// What the machine offers for tracing, unless it is simulated.
     pub instruments: Option<Instruments>,
 }
@@ -55,7 +61,9 @@ impl Hardware {
             outside_mtu: Settings::MTU_MAX,
             identity: None,
             has_continuous_clock: false,
-            entropy: 1,
+            link_key: None,
+            random: Random::predictable(1),
+            fresh_bits: Vec::new,
             instruments: None,
         }
     }
@@ -119,7 +127,7 @@ impl Hardware {
                 memory: memory.sizes(),
                 probe,
                 seed: prng.next_u64(),
-                entropy: self.entropy,
+                entropy: self.random.number(),
             })
         })
     }

@@ -46,6 +46,7 @@ mod traffic;
 mod view;
 mod web;
 
+pub use crypto::{LinkKey, Random};
 pub use hardware::Hardware;
 pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};

@@ -109,6 +109,9 @@ fn network(page: &mut Page, view: &View<'_>) {
     let Some(links) = view.links else { return };
     let help = "1 while this node drops its traffic with other nodes on purpose.";
     page.gauge("coterie_link_disconnected", help, u8::from(links.is_disconnected()));
+    let help = "1 while this node accepts only encrypted frames from other nodes.";
+    let is_encrypted = links.protection() == net::links::Protection::Encrypted;
+    page.gauge("coterie_link_encrypted", help, u8::from(is_encrypted));
     let counters = links.counters();
     page.counter(
         "coterie_link_frames_received_total",

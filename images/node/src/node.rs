@@ -78,6 +78,9 @@ pub struct Node {
     about: About,
     replica: ReplicatedLog,
     state: State,
+    random: crypto::Random,
+    /// See [`Hardware::fresh_bits`].
+    fresh_bits: fn() -> alloc::vec::Vec<u8>,
     timekeeper: Timekeeper,
     /// What services were last told by [`service::Event::Date`].
     origin_unix_nanos: u64,
@@ -188,6 +191,11 @@ impl Node {
                 kv::machine::supported_settings(VERSION, data, snapshot)
             },
             new_validator: || Box::new(Validator::default()),
+            secrets: hardware.link_key.take().map(|key| net::links::Secrets {
+                key,
+                random: hardware.random.fork(),
+                accepts_clear: settings.accepts_clear_links,
+            }),
             mtu: settings.mtu.into(),
             links_bytes: memory.links,
             faults: faults.clone(),
@@ -200,14 +208,21 @@ impl Node {
         let clients = Clients::new(&settings, &hardware, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
         let mut traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
-        let routed =
-            network::Routed::new(&settings, hardware.mac, &hardware.packets, hardware.entropy, now);
+        let routed = network::Routed::new(
+            &settings,
+            hardware.mac,
+            &hardware.packets,
+            hardware.random.number(),
+            now,
+        );
         routed.iter().for_each(|_| traffic.set_mac(hardware.mac));
         let services = hardware.start_services(&settings, &memory, &probe, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
             replica: ReplicatedLog::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
+            random: hardware.random,
+            fresh_bits: hardware.fresh_bits,
             timekeeper: Timekeeper::new(settings.id, settings.wall_ms, now),
             own_origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),

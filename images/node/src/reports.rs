@@ -30,6 +30,7 @@ pub(crate) fn network(
     let Some(links) = links else { return record };
     let counters = links.counters();
     record = record
+        .with("links", links.protection().name())
         .with("frames_received", counters.received)
         .with("frames_sent", counters.sent)
         .with("frames_unsent_for_want_of_buffers", counters.pool_empty);
@@ -40,6 +41,7 @@ pub(crate) fn network(
     let peers = Listing::of(links.status(now))
         .column("id", |(id, _)| id.get())
         .column("is_guest", |(_, link)| link.is_guest)
+        .column("is_encrypted", |(_, link)| link.is_encrypted)
         .column("heard_ms_ago", |(_, link)| link.silent.map(Duration::as_millis))
         .column("rtt_us", |(_, link)| link.rtt.map(Duration::as_micros))
         .column("in_flight", |(_, link)| link.in_flight)

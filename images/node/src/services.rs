@@ -35,7 +35,8 @@ pub(crate) const VERSION: u32 = {
     assert!(mesh_service::VERSION >= replica::members::VERSION);
     assert!(containers_service::VERSION >= mesh_service::VERSION);
     assert!(containers_service::VERSION >= ledger_service::VERSION);
-    let (mut newest, mut service) = (containers_service::VERSION, 0);
+    assert!(replica::ENCRYPTION_VERSION >= containers_service::VERSION);
+    let (mut newest, mut service) = (replica::ENCRYPTION_VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

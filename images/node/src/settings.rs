@@ -69,6 +69,8 @@ pub struct Settings {
     pub admission_timeout: base::Duration,
     /// Whether the cluster must not enable new formats before an operator allows it.
     pub holds_formats: bool,
+    /// Whether a node with a link key also speaks in clear, until all members have one.
+    pub accepts_clear_links: bool,
     /// The time at launch in milliseconds since 1970; 0 if unknown.
     pub wall_ms: u64,
     /// Sampling and export.

@@ -4,13 +4,14 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::{ClusterId, Faults, LogIndex, NodeId};
+use net::links::Secrets;
 use telemetry::Probe;
 
 use crate::Signed;
 use crate::members::LedgerGroup;
 
 /// Configuration of a replica.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Config {
     /// The configuration of consensus.
     pub raft: raft::Config,
@@ -38,6 +39,8 @@ pub struct Config {
     pub supported_settings: fn(u64, u64) -> sessions::Settings,
     /// Starts to check a snapshot from a leader.
     pub new_validator: fn() -> Box<dyn SnapshotValidator>,
+    /// What encrypts the links, if the node has a key.
+    pub secrets: Option<Secrets>,
     /// Maximum packet size on the cluster network.
     pub mtu: usize,
     /// Memory for messages between nodes.

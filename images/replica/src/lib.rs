@@ -23,3 +23,6 @@ pub use replica::{
 
 /// Identifies the entries with settings that the whole cluster agrees on.
 pub const SETTINGS: raft::StateMachineId = raft::StateMachineId(2);
+
+/// The version of the cluster from which nodes that have link keys refuse frames in clear.
+pub const ENCRYPTION_VERSION: u32 = 8;

@@ -3,6 +3,7 @@
 mod admitting;
 mod compaction;
 mod comparing;
+mod encryption;
 mod loading;
 mod logging;
 mod members;

@@ -54,6 +54,9 @@ pub enum Event<'a> {
     Date(u64),
     /// The same by this machine's own clock, which other nodes cannot influence.
     OwnDate(u64),
+    /// New secret random bits, in place of [`Start::entropy`](crate::Start::entropy): the machine may have
+    /// been restored from a snapshot, and would repeat the secrets of another copy.
+    Entropy(u128),
     /// On a routed network: the node has this address and these DNS servers from now on.
     Network(Option<Ipv4Addr>, &'a [SocketAddrV4]),
     /// A UDP datagram has arrived at a port of the service. Its sender may be forged.

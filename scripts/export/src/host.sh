@@ -300,7 +300,7 @@ plug() { # plug NODE: creates the TAP devices of its NICs
 }
 
 run() { # run NODE QEMU...: what units and jobs call. Runs a machine without privileges, and exits like it
-    local node=$1 machine result=0 is_stopping=
+    local node=$1 machine result=0 is_stopping= sandbox=()
     cd "$folder"
     exec 9>"node-$node.lock"
     flock --nonblock 9 || fail "node $node is already running"
@@ -308,7 +308,12 @@ run() { # run NODE QEMU...: what units and jobs call. Runs a machine without pri
     trap 'is_stopping=yes' TERM INT
     unplug "$node"
     plug "$node"
-    setpriv --reuid $user --regid $user --init-groups --no-new-privs --pdeathsig KILL "${@:2}" 3> >(cat) &
+    if [ -d /proc/sys/kernel/seccomp ] && [[ $("$2" -help) == *-sandbox* ]]; then
+        sandbox=(-sandbox 'on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny')
+    fi
+    umask 077
+    setpriv --reuid $user --regid $user --init-groups --no-new-privs --pdeathsig KILL \
+        "${@:2}" "${sandbox[@]}" 3> >(cat) &
     machine=$!
     [ -n "$is_stopping" ] || wait $machine || result=$?
     if [ -n "$is_stopping" ]; then

@@ -141,6 +141,9 @@ fn write(local: Folder, folder: &Path, request: &Request) -> anyhow::Result<Plan
         add(&mut cluster, &mut layout, host)?;
     }
     token::ensure(Path::new("."))?;
+    for node in cluster.node_numbers() {
+        launcher::cluster::link_keys::ensure(Path::new("."), &cluster, node)?;
+    }
     let mut plan = Plan::new(&cluster, layout, |name| node::image_has_setting(&image, name))?;
     let files = bundle::files(&plan, &image)?;
     interrupt::check()?;

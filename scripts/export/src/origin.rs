@@ -193,7 +193,7 @@ fn create(staging: &Folder, local: &Folder, request: &Request) -> anyhow::Result
             local.name()
         );
     }
-    fs::create_dir(staging.path())?;
+    launcher::file::create_private_folder(staging.path())?;
     let cluster = up::create(staging, &options)?;
     staging.enter()?;
     Ok(Description {
@@ -252,7 +252,7 @@ fn copy(known: &Description, to: &Path, layout: &mut Layout) -> anyhow::Result<(
     let copy = |from: &Path, to: &Path| {
         network::run(Command::new("cp").args(["-aT", "--sparse=always", "--"]).args([from, to]))
     };
-    fs::create_dir(to)?;
+    launcher::file::create_private_folder(to)?;
     for entry in fs::read_dir(".")? {
         let name = entry?.file_name();
         if !name.to_string_lossy().starts_with("node-") {

@@ -1,14 +1,29 @@
 //! Replaces files so that neither a crash nor another command ever sees a part of one.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 /// Permissions of a file that only its owner may read.
 pub const PRIVATE: u32 = 0o600;
 /// Permissions of any other file, less the user's umask.
 pub const SHARED: u32 = 0o666;
+
+/// Options for opening a file that is private if it is created.
+pub fn private() -> OpenOptions {
+    let mut options = File::options();
+    options.mode(PRIVATE);
+    options
+}
+
+/// Creates a folder that only its owner may enter, and likewise those above it that are missing.
+///
+/// # Errors
+/// If that fails.
+pub fn create_private_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
 
 /// Creates or replaces a file, atomically and durably. It has this `mode` before it has any content.
 ///

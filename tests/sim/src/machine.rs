@@ -3,6 +3,7 @@
 use base::{ClusterId, Instant, NodeId, Prng};
 use containers_service::Containers;
 use containers_service::slicing::Slicer;
+use crypto::{LinkKey, Random, SigningKey};
 use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 
@@ -75,6 +76,9 @@ pub struct Machine {
     /// The number of founders of the ledger, if there is one.
     pub(crate) ledger: Option<u16>,
     cluster: ClusterId,
+    /// From which of its starts on it has a link key.
+    first_start_with_key: Option<u64>,
+    accepts_clear_links: bool,
     /// The disk buffer for images.
     image_blocks: Pool,
     restores_every: Option<u64>,
@@ -100,6 +104,8 @@ impl Machine {
         seed: u64,
     ) -> Machine {
         let errors = (plan.tuning.clock_error_min_ppm, plan.tuning.clock_error_max_ppm);
+        let joins = matches!(beginning, Beginning::Joins(_));
+        let first_start_with_key = plan.first_start_with_key.map(|it| if joins { 1 } else { it });
         Machine {
             id,
             disk: SimDisk::new(DISK_SECTORS, plan.disk_model.clone(), seed),
@@ -125,6 +131,8 @@ impl Machine {
             },
             beginning,
             cluster: plan.cluster,
+            first_start_with_key,
+            accepts_clear_links: plan.first_start_with_key > Some(1),
             image_blocks: Pool::on_heap(1, containers_service::DEFINITION.volumes[0].buffer_bytes),
             restores_every: plan.restores_every,
             has_outside: plan.has_outside(),
@@ -212,13 +220,19 @@ impl Machine {
             network: None,
             admission_timeout: self.tuning.admission_timeout,
             holds_formats: false,
+            accepts_clear_links: self.accepts_clear_links,
             access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
         };
         let hardware = Hardware {
             volumes: Vec::new(),
-            entropy: seed.into(),
+            link_key: self
+                .first_start_with_key
+                .filter(|it| *it <= self.boot)
+                .map(|_| self.link_key()),
+            random: Random::predictable(seed),
+            fresh_bits: Vec::new,
             instruments: None,
             boot: None,
             mac: [0; 6],
@@ -249,6 +263,13 @@ impl Machine {
             Some(Bug::Raft(_)) | None => {}
         }
         self.node = Some(node);
+    }
+
+    fn link_key(&self) -> LinkKey {
+        let (own, mut random) =
+            ((self.cluster, self.id), Random::predictable(self.id.get().into()));
+        let authority = SigningKey::take(&mut Random::predictable(!self.cluster.0).bytes());
+        LinkKey::take(own, &mut LinkKey::issue(&authority, own, random.bytes())).expect("it is new")
     }
 
     fn raft_config(&self, usual: raft::Config) -> raft::Config {

@@ -4,7 +4,7 @@
 //! system. Here `platform` decides at boot.
 //!
 //! AVX2 is never offered. It would serve SHA-512, whose inputs are a block or two, and a way to verify
-//! signatures that is slower than the tables of `crypto`.
+//! signatures that is slower than the tables of `crypto`. The cipher of links uses no vector instructions.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -34,6 +34,7 @@ macro_rules! new {
     };
     (@module $name:ident, $answer:expr) => {
         mod $name {
+            #[derive(Clone, Copy, Debug)]
             pub struct InitToken;
 
             impl InitToken {
@@ -46,6 +47,11 @@ macro_rules! new {
             #[inline(always)]
             pub fn init() -> InitToken {
                 InitToken
+            }
+
+            #[inline(always)]
+            pub fn init_get() -> (InitToken, bool) {
+                (InitToken, get())
             }
 
             #[inline(always)]

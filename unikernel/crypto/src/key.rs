@@ -107,6 +107,10 @@ impl VerifyingKey {
     ) -> Result<(), SignatureError> {
         verify_bytes(&self.0, &statement.to_bytes(), signature)
     }
+
+    pub(crate) fn verifies_message(&self, message: &[u8], signature: &Signature) -> bool {
+        verify_bytes(&self.0, message, signature).is_ok()
+    }
 }
 
 impl fmt::Debug for VerifyingKey {
@@ -150,7 +154,11 @@ impl SigningKey {
 
     /// Signs a statement. The signature is deterministic.
     pub fn sign(&self, statement: &Statement) -> Signature {
-        Signature(self.0.sign(&statement.to_bytes()).to_bytes())
+        self.sign_message(&statement.to_bytes())
+    }
+
+    pub(crate) fn sign_message(&self, message: &[u8]) -> Signature {
+        Signature(self.0.sign(message).to_bytes())
     }
 }
 

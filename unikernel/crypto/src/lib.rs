@@ -1,4 +1,5 @@
-//! Digests, signatures, and the keys of a group, for protocols with Byzantine nodes.
+//! Digests, signatures, and the keys of a group, for protocols with Byzantine nodes; random bytes, and the
+//! keys and handshakes of links.
 //!
 //! This is the only crate that uses `sha2` and `ed25519-dalek`, so that the whole cluster agrees on which
 //! signatures are valid. This matters more than usual: RFC 8032 leaves some choices open, libraries differ
@@ -11,9 +12,9 @@
 //! - **A signature** is valid according to dalek's `verify_strict`: `s` is reduced, `R` is canonical and not
 //!   of small order, and the equation holds without the cofactor. Such a signature is also valid according to
 //!   RFC 8032.
-//! - **The signed message** is always a [`Statement`]: protocol, cluster, epoch, members, phase, view,
-//!   sequence number and digest, in a format of fixed length. So no signature can be reused with another
-//!   meaning.
+//! - **The signed message** of a replica is always a [`Statement`]: protocol, cluster, epoch, members, phase,
+//!   view, sequence number and digest, in a format of fixed length. So no signature can be reused with
+//!   another meaning.
 //!
 //! # Why there is no batch verification
 //!
@@ -41,17 +42,25 @@
 
 extern crate alloc;
 
+mod cipher;
 mod comb;
 mod digest;
+mod handshake;
 mod key;
 mod keyring;
+mod link_key;
+mod random;
 mod small_order;
 mod statement;
 mod tables;
 
+pub use cipher::{Cipher, Forged, TAG_BYTES};
 pub use digest::{DIGEST_BYTES, Digest, Hasher};
+pub use handshake::{Established, Greeting, Handshake};
 pub use key::{
     KEY_BYTES, KeyError, SIGNATURE_BYTES, Signature, SignatureError, SigningKey, VerifyingKey,
 };
 pub use keyring::{Keyring, KeyringError, Signed};
+pub use link_key::{LinkKey, LinkKeyError};
+pub use random::Random;
 pub use statement::Statement;

@@ -105,9 +105,8 @@ impl Routes {
             self.take_arp(frame, now);
             return None;
         };
-        // The links verify the checksum.
-        let header = wire::Packet::new_unchecked(content.get(..wire::HEADER_BYTES)?);
-        let node = header.admit(self.own.0, self.own.1).ok()?;
+        // The links find out whether that is true.
+        let node = wire::source(content, self.own.0, self.own.1).ok()?;
         let address = Ipv4Packet::new_unchecked(&frame[ETHERNET_BYTES..]).src_addr();
         is_unicast(address).then_some(Sender(node, address))
     }

@@ -29,9 +29,10 @@
 
 mod packet;
 mod repr;
+pub mod sealed;
 
-pub use packet::{FrameError, HEADER_BYTES, Packet};
+pub use packet::{FrameError, HEADER_BYTES, Packet, source};
 pub use repr::{Kind, Lane, Repr, ServiceId, TraceContext};
 
-/// The protocol version. Frames of other versions are rejected.
+/// The protocol version of envelopes. Frames of encrypted links have [`sealed::VERSION`].
 pub const VERSION: u8 = 2;

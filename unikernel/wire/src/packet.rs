@@ -78,11 +78,26 @@ pub enum FrameError {
     /// Another machine has the ID and the number of starts of its source, and was heard first.
     #[error("twin")]
     Twin,
+    /// It is in clear, and this node only accepts encrypted frames.
+    #[error("clear")]
+    Clear,
+    /// It belongs to a session or handshake that this node does not have, as after a restart.
+    #[error("session")]
+    Session,
+    /// It was changed on its way, or its source has no key of this cluster for its number.
+    #[error("forged")]
+    Forged,
+    /// It was received before, or is too old to tell.
+    #[error("replayed")]
+    Replayed,
+    /// It belongs to a handshake, and there are too many of them.
+    #[error("throttled")]
+    Throttled,
 }
 
 impl FrameError {
     /// All reasons in order, as an index into a table of counters.
-    pub const ALL: [FrameError; 10] = [
+    pub const ALL: [FrameError; 15] = [
         FrameError::Truncated,
         FrameError::Version,
         FrameError::Checksum,
@@ -93,7 +108,21 @@ impl FrameError {
         FrameError::Stale,
         FrameError::Superseded,
         FrameError::Twin,
+        FrameError::Clear,
+        FrameError::Session,
+        FrameError::Forged,
+        FrameError::Replayed,
+        FrameError::Throttled,
     ];
+}
+
+/// The node that a frame of either version claims to be from.
+///
+/// # Errors
+/// If it is not from another node of `cluster` to node `own`.
+pub fn source(frame: &[u8], cluster: ClusterId, own: NodeId) -> Result<NodeId, FrameError> {
+    let buffer = frame.get(..field::CLUSTER.end).ok_or(FrameError::Truncated)?;
+    Packet { buffer }.admit(cluster, own)
 }
 
 /// A frame in a buffer, with accessors for its fields.

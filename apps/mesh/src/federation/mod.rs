@@ -46,7 +46,7 @@ pub struct Federation {
     regions: Vec<Remote>,
     prng: Prng,
     /// The secret from which this node derives tokens, and the number of those.
-    entropy: u128,
+    pub(crate) entropy: u128,
     proposals: u64,
     is_leader: bool,
     outputs: VecDeque<Output>,

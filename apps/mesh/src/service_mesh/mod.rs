@@ -84,6 +84,11 @@ pub struct ServiceMesh {
 }
 
 impl ServiceMesh {
+    /// Replaces the `entropy` of [`ServiceMesh::new`].
+    pub fn reseed(&mut self, entropy: u128) {
+        self.federation.entropy = entropy;
+    }
+
     /// An empty mesh. `seed` must differ between nodes and between starts. Secrets come from `entropy`, which
     /// must be unpredictable, and never be revealed.
     pub fn new(locality: Locality, seed: u64, entropy: u128, now: Instant) -> ServiceMesh {

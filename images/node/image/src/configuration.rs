@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use bootdisk::UserData;
-use node::{Identity, Settings, SettingsError};
+use node::{Identity, LinkKey, Settings, SettingsError};
 use platform::power::Exit;
 use platform::{boot, firmware};
 
@@ -12,6 +12,8 @@ use crate::refuse;
 /// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
 /// such files pass them as the initial RAM disk.
 const KEYS_FILE: &str = "opt/coterie/keys";
+/// The same for the key of its links.
+const LINK_KEY_FILE: &str = "opt/coterie/link-key";
 
 const NO_SETTINGS: &str = "there are no settings: attach a NoCloud volume or a config drive with user data \
     as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
@@ -60,4 +62,14 @@ pub fn identity(settings: &Settings, user_data: Vec<UserData>) -> Option<Identit
             refuse(Exit::Settings, &"the file with the keys is too long")
         }
     }
+}
+
+/// The key of the node's links, if it has one.
+#[optimize(size)]
+pub fn link_key(settings: &Settings) -> Option<LinkKey> {
+    let mut file = [0; LinkKey::FILE_BYTES];
+    // A file that is too long is as wrong as an empty one.
+    let length = firmware::read_file(LINK_KEY_FILE, &mut file).unwrap_or(Some(0))?;
+    let key = LinkKey::take((settings.cluster, settings.id), &mut file[..length]);
+    Some(key.unwrap_or_else(|error| refuse(Exit::Settings, &error)))
 }

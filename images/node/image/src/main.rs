@@ -19,7 +19,7 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{Hardware, Instruments, Node, Settings, Stop};
+use node::{Hardware, Instruments, Node, Random, Settings, Stop};
 use platform::buttons::Buttons;
 use platform::clock::{self, Clock};
 use platform::entropy::Seed;
@@ -129,6 +129,7 @@ fn equip<T: Transport>(
         Survey::of(disks, &blocks, &mut |bytes| platform::devices::cut(&mut arena, bytes));
     let mut settings = configuration::settings(&survey.user_data);
     let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
+    let link_key = configuration::link_key(&settings);
     // 512 packet buffers of one page each, and more for longer rings.
     let packets = pool(&mut arena, packet_buffers(settings.ring_size), PAGE_BYTES);
     let volumes = Hardware::volume_buffers(identity.is_some());
@@ -137,8 +138,9 @@ fn equip<T: Transport>(
     let (cluster, outside) = or_refuse(devices::start_nics(nics, &settings, &packets, &mut arena));
     let mut disk = or_refuse(survey.choose(&settings));
     memory::give_rest_to_heap(arena);
-    let [seed, high, low, _] =
-        entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
+    let bits = entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
+    let mut random = Random::new(core::array::from_fn(|at| bits[at / 8].to_le_bytes()[at % 8]));
+    let seed = random.number() as u64;
     settings.mtu = settings.mtu.min(cluster.mtu());
     settings.wall_ms = settings.wall_ms.max(clock::unix_seconds().unwrap_or(0) * 1_000);
     let hardware = Hardware {
@@ -152,7 +154,9 @@ fn equip<T: Transport>(
         mac: cluster.mac().0,
         outside_mtu: outside.iter().map(|nic| nic.mtu()).fold(Settings::MTU_MAX, u16::min),
         has_continuous_clock: Clock::new().is_continuous(),
-        entropy: u128::from(high) << 64 | u128::from(low),
+        link_key,
+        random,
+        fresh_bits,
         instruments: Some(INSTRUMENTS),
     };
     let mut hardware = hardware.with_volumes(&disk.front, &volumes);
@@ -167,6 +171,13 @@ fn equip<T: Transport>(
         Devices { cluster, outside, disk: disk.driver, first_sector: disk.first, buttons },
         seed,
     )
+}
+
+/// The processor's random numbers if it has some, and its clock.
+#[optimize(size)]
+fn fresh_bits() -> Vec<u8> {
+    let words = entropy::gather(None).into_iter().flatten().chain([Clock::new().now().as_nanos()]);
+    words.flat_map(u64::to_le_bytes).collect()
 }
 
 /// Creates a node with these devices, and runs it until it stops.

@@ -45,8 +45,7 @@ impl Routed {
         Some(Routed {
             settings: settings.network.clone()?,
             routes: Routes::new((settings.cluster, settings.id), mac, pool.clone()),
-            // The mesh has a resolver with the same entropy.
-            resolver: Resolver::new(&[], !entropy),
+            resolver: Resolver::new(&[], entropy),
             attachment: None,
             resolvers: Vec::new(),
             review_at: now,
@@ -65,6 +64,10 @@ impl Routed {
         now: Instant,
     ) {
         self.resolver.handle_datagram(*port, *peer, content, now);
+    }
+
+    pub(super) fn reseed(&mut self, entropy: u128) {
+        self.resolver.reseed(entropy);
     }
 
     /// Something has changed that the next [`Node::follow_network`] must look at.

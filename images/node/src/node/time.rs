@@ -20,6 +20,8 @@ const _: () = assert!(VERSION <= crate::services::VERSION);
 
 /// Services are told of the date when what they know is further off than this.
 const DATE_ERROR_MAX_NANOS: u64 = 1_000_000_000;
+/// Restoring a machine takes longer than this, and a busy host delays it for less.
+const STANDSTILL_MIN: Duration = Duration::from_secs(1);
 const JUMP_MIN: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
 
 impl Node {
@@ -36,7 +38,19 @@ impl Node {
         if origin.abs_diff(self.own_origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
             self.own_origin_unix_nanos = origin;
             self.services.broadcast(&|| Event::OwnDate(origin), now);
+            self.reseed(now);
         }
+    }
+
+    /// The machine has stood still, so it may be one of several that go on from the same snapshot.
+    #[cold]
+    fn reseed(&mut self, now: Instant) {
+        self.random.reseed(&(self.fresh_bits)());
+        self.random.reseed(&self.timekeeper.wall_ms(now).to_le_bytes());
+        self.replica.renew_links(self.random.fork(), now);
+        self.routed.iter_mut().for_each(|routed| routed.reseed(self.random.number()));
+        let entropy = self.random.number();
+        self.services.broadcast(&|| Event::Entropy(entropy), now);
     }
 
     /// The machine may have been saved and restored, or migrated, without its clock showing it. Reads do not
@@ -74,6 +88,9 @@ impl Node {
                 late.as_millis()
             );
             log::warn!(logger: self.log.at(now), target: "node", "{text}");
+        }
+        if late > STANDSTILL_MIN {
+            self.reseed(now);
         }
     }
 

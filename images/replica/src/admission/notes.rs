@@ -6,6 +6,8 @@
 //! verdict    0; or 1, node:2 and record; or 2 and index:8
 //! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
 //! ```
+//!
+//! Version 2 has the same fields, and says that the node refuses frames in clear.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,6 +19,7 @@ use base::{LogIndex, NodeId, limits};
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
 const VERSION: u8 = 1;
+const VERSION_ENCRYPTED: u8 = 2;
 
 /// Maximum number of peers with a record: all members, and a few that are being removed.
 pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 16;
@@ -60,6 +63,8 @@ impl fmt::Display for Verdict {
 pub struct PeerProgress {
     /// Whether no member can return to the first release, which does not ask for admission.
     pub is_strict: bool,
+    /// Whether this node must never use links in clear again.
+    pub is_encrypted: bool,
     /// The starts of this disk.
     pub history: History,
     /// Set if this disk is rejected.
@@ -69,7 +74,7 @@ pub struct PeerProgress {
 }
 
 record!(PeerProgress {
-    is_strict, history, verdict as VerdictFormat, records as RECORDS
+    is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS
 } if records.len() <= RECORDS_MAX);
 
 choice!(Option<Verdict> as VerdictFormat {
@@ -77,6 +82,8 @@ choice!(Option<Verdict> as VerdictFormat {
     1 => Some[witness, record] in (Verdict::Lost(witness, record)),
     2 => Some[index] in (Verdict::Diverged(index)),
 });
+
+const IN_VERSION: Custom<bool> = Custom { write: |_, _| {}, read: |_| Ok(false) };
 
 const RECORDS: Custom<BTreeMap<NodeId, Record>> = Custom {
     write: |writer, records| {
@@ -90,7 +97,8 @@ impl PeerProgress {
     /// Encodes the notes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.write(Writer::new(&mut bytes).u8(VERSION));
+        let version = if self.is_encrypted { VERSION_ENCRYPTED } else { VERSION };
+        self.write(Writer::new(&mut bytes).u8(version));
         bytes
     }
 
@@ -102,6 +110,9 @@ impl PeerProgress {
         match bytes {
             [] => Ok(PeerProgress::default()),
             [VERSION, rest @ ..] => PeerProgress::from_bytes(rest),
+            [VERSION_ENCRYPTED, rest @ ..] => {
+                Ok(PeerProgress { is_encrypted: true, ..PeerProgress::from_bytes(rest)? })
+            }
             _ => Err(DecodeError),
         }
     }

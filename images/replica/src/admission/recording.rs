@@ -59,6 +59,17 @@ impl Admission {
         }
     }
 
+    /// Whether the disk says, or soon will, that frames in clear are refused.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.notes.is_encrypted
+    }
+
+    /// Has that written.
+    pub(crate) fn set_encrypted(&mut self, now: Instant) {
+        (self.notes.is_encrypted, self.are_records_changed) = (true, true);
+        self.note_progress(now);
+    }
+
     /// Drops the records of removed members, so that these can be told that they are removed.
     pub(super) fn forget_removed(&mut self, members: &Configuration) {
         let is_crowded = self.notes.records.len() >= RECORDS_MAX;

@@ -48,6 +48,7 @@ fn the_largest_notes_fit_and_are_read_back() {
     let id = |number| NodeId::new(number as u16).unwrap();
     let mut notes = PeerProgress {
         is_strict: true,
+        is_encrypted: true,
         history: history((1..99).map(|epoch| record(epoch, 1, 2, 3))),
         verdict: Some(Verdict::Lost(id(1), record(1, 2, 3, 4))),
         records: (1..=RECORDS_MAX).map(|number| (id(number), record(5, 6, 7, 8))).collect(),
@@ -55,7 +56,7 @@ fn the_largest_notes_fit_and_are_read_back() {
     assert!(notes.encode().len() <= store::NOTES_MAX_BYTES);
     assert_eq!(PeerProgress::decode(&notes.encode()).as_ref(), Ok(&notes));
     notes.records.insert(id(RECORDS_MAX + 1), record(5, 6, 7, 8));
-    assert!(PeerProgress::decode(&notes.encode()).is_err() && PeerProgress::decode(&[2]).is_err());
+    assert!(PeerProgress::decode(&notes.encode()).is_err() && PeerProgress::decode(&[3]).is_err());
 }
 
 /// It has greeted before it was a member, and its progress overtakes its answer to this node's hello.

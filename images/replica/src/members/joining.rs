@@ -88,7 +88,8 @@ impl Joining {
         let asked: Vec<String> = self.contacts.iter().map(NodeId::to_string).collect();
         let asked = asked.join(", ");
         format!(
-            "no answer from node {asked}; check that it is running and a member of this cluster"
+            "no answer from node {asked}; check that it is running and a member of this cluster, \
+             and that both nodes have link keys, or neither"
         )
     }
 

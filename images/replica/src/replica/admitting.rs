@@ -30,7 +30,12 @@ impl ReplicatedLog {
 
     #[inline(never)]
     pub(super) fn handle_admission_message(&mut self, from: NodeId, content: &[u8], now: Instant) {
+        let is_revoked = self.is_revoked(from);
         match (Message::decode(content), &mut self.member) {
+            // It has to be admitted before it can learn of its removal.
+            (Ok(message), Some(member)) if is_revoked && !matches!(message, Message::Hello(_)) => {
+                member.raft.note_stranger();
+            }
             (Ok(Message::Assumed(entry)), _) => self.compare_for(from, entry, now),
             (Ok(Message::Differs(entry)), _) => self.take_difference(entry, now),
             (Ok(message), Some(member)) => member.admission.handle_message(from, message, now),

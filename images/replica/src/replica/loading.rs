@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use base::{Instant, LogIndex};
 use log::Level;
-use net::links::{self, Links};
+use net::links;
 use raft::{Configuration, Encoder, Payload, RaftNode, Restored, SnapshotMeta, TermRuns};
 use store::{Damage, Record, Recovered};
 
@@ -164,6 +164,7 @@ impl ReplicatedLog {
         };
         let epoch = u32::try_from(recovered.epoch).unwrap_or(u32::MAX);
         let life = links::Life { epoch, nonce: self.config.nonce };
+        let is_encrypted = notes.is_encrypted;
         let mut admission =
             Admission::new(notes, life, promise_of(recovered), self.config.admission_timeout);
         if let Signed::Known(signed) = self.config.signed {
@@ -178,9 +179,12 @@ impl ReplicatedLog {
             mtu: self.config.mtu,
             memory_bytes: self.config.links_bytes,
         };
+        let mut links = match self.open_links(links, is_encrypted, now) {
+            Ok(links) => links,
+            Err(reason) => return self.outputs.push_back(LogOutput::Refused(reason)),
+        };
         match RaftNode::new(config, self.config.seed, restored, now) {
             Ok(mut raft) => {
-                let mut links = Links::new(links, self.packets.clone());
                 raft.set_faults(self.config.faults.clone());
                 links.set_faults(&self.config.faults);
                 let beginning = &self.config.beginning;

@@ -62,7 +62,12 @@ impl ReplicatedLog {
 
     #[inline(never)]
     pub(super) fn handle_members_message(&mut self, from: NodeId, content: &[u8], now: Instant) {
+        let is_revoked = self.is_revoked(from);
         match (Message::decode(content), &mut self.member) {
+            // It may ask to join, and is told why it cannot. An answer to the rest could go back and forth.
+            (Ok(message), Some(member)) if is_revoked && !matches!(message, Message::Ask(_)) => {
+                member.raft.note_stranger();
+            }
             (Ok(message), Some(member)) => {
                 member.members.handle_message(from, message, &mut member.raft, now);
             }
@@ -74,6 +79,7 @@ impl ReplicatedLog {
     /// Lets the membership service react to the state of consensus. Returns whether it had any outputs.
     pub(super) fn advance_members(&mut self, now: Instant) -> bool {
         self.follow_configuration(now);
+        self.end_clear_links(now);
         let Some(member) = &mut self.member else { return false };
         let mut has_moved = member.members.look(&mut member.raft, now);
         while let Some(output) = member.members.poll_output() {

@@ -21,6 +21,8 @@ impl ReplicatedLog {
         match service {
             ServiceId::ADMISSION => self.handle_admission_message(from, &content, now),
             _ if self.member.as_ref().is_some_and(is_denied) => {}
+            ServiceId::MEMBERS => self.handle_members_message(from, &content, now),
+            _ if self.is_revoked(from) => self.refuse_revoked(from),
             ServiceId::KV => {
                 self.member.iter_mut().for_each(|member| member.raft.note_waiting(from, now));
                 if let Some(span) = span {
@@ -28,12 +30,7 @@ impl ReplicatedLog {
                 }
                 self.outputs.push_back(LogOutput::Message { from, content });
             }
-            ServiceId::MEMBERS => self.handle_members_message(from, &content, now),
             ServiceId::RAFT => match (raft::Message::decode(&content), &mut self.member) {
-                (Ok(_), Some(member)) if member.raft.is_stranger(from) => {
-                    member.raft.note_stranger();
-                    member.members.tell_removed(from);
-                }
                 (Ok(message), Some(member)) => {
                     if let Tracing::On(transitions) = &mut self.tracing {
                         transitions.received(from, &message, now);

@@ -166,7 +166,7 @@ impl Containers {
             snapshots: Snapshots::new(probe.clone(), seed),
             pending: BTreeMap::new(),
             dry_runs: DryRuns::default(),
-            secret: Digest::of(&[&b"containers"[..], &start.entropy.to_le_bytes()].concat()),
+            secret: secret_of(start.entropy),
             origin_unix_nanos: start.wall_ms.saturating_mul(1_000_000),
             is_date_changed: false,
             invalid_messages: 0,
@@ -281,6 +281,10 @@ pub fn profile(offer: &Offer, memory_bytes: u64, storage_bytes: u64) -> Profile 
     Profile { capacity, gpu_model: offer.gpu_model.clone(), labels: offer.labels.clone() }
 }
 
+fn secret_of(entropy: u128) -> Digest {
+    Digest::of(&[&b"containers"[..], &entropy.to_le_bytes()].concat())
+}
+
 impl Service for Containers {
     fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
         let result = self.begin_request(id, request, now);
@@ -315,6 +319,7 @@ impl Service for Containers {
                 (self.memory.is_recalled, self.is_state_changed) = (is_blocked, true);
                 self.scheduler.handle_store_blocked(is_blocked);
             }
+            Event::Entropy(entropy) => self.secret = secret_of(entropy),
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),
             Event::Accepted(stream) => {

@@ -326,6 +326,10 @@ impl Service for MeshService {
                 self.zone.set_address(address);
                 self.resolver.set_servers(resolvers, now);
             }
+            Event::Entropy(entropy) => {
+                self.resolver.reseed(entropy);
+                self.mesh_mut().reseed(entropy);
+            }
             Event::Date(origin) => self.proxy.set_date(origin),
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),

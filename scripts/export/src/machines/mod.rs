@@ -7,7 +7,6 @@ mod platforms;
 
 use std::fs;
 use std::io::{Write, stdout};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -94,12 +93,7 @@ pub(super) fn run(selected: &Folder, request: &Request) -> anyhow::Result<()> {
     check(request)?;
     let folder = launcher::cluster::absolute(&request.folder)?;
     let is_new = !folder.exists();
-    let mut builder = fs::DirBuilder::new();
-    builder
-        .recursive(true)
-        .mode(0o700)
-        .create(&folder)
-        .with_context(|| format!("{}", folder.display()))?;
+    file::create_private_folder(&folder).with_context(|| format!("{}", folder.display()))?;
     let _lock = super::lock(&folder)?;
     let before = entries(&folder)?;
     let plan = write(selected, &folder, request, before.is_empty()).inspect_err(|_| {
@@ -315,7 +309,7 @@ impl<'a> Plan<'a> {
             FromHex::from_hex(answer["signature"].as_str()?).ok().map(Signature)
         };
         let founders = keys::read_public(&keys::public_path(Path::new(".")))?;
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder.join("keys"))?;
+        file::create_private_folder(&folder.join("keys"))?;
         file::replace(&keys::public_path(folder), founders.to_toml().as_bytes(), file::SHARED)?;
         keys::invite_with(folder, &founders, id, &ask).context(
             "too few founders of the ledger are running to invite a node; export into the folder of the \

@@ -203,7 +203,7 @@ pub fn enlarge(description: &Description, disk_mib: u32) -> anyhow::Result<()> {
 }
 
 fn make(path: &Path, description: &Description) -> anyhow::Result<()> {
-    let file = File::options().create_new(true).write(true).open(path);
+    let file = crate::file::private().create_new(true).write(true).open(path);
     match file {
         // The file is sparse.
         Ok(file) => Ok(file.set_len(u64::from(description.disk_mib) << 20)?),

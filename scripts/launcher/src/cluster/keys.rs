@@ -10,9 +10,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -22,6 +21,8 @@ use crypto::{KEY_BYTES, Keyring, Signature, SigningKey, VerifyingKey};
 use hex::FromHex;
 use node::Identity;
 use serde::Deserialize;
+
+use crate::file;
 
 /// The key file of a node, in a cluster's folder.
 pub fn path(folder: &Path, node: u16) -> PathBuf {
@@ -40,9 +41,7 @@ pub fn public_path(folder: &Path) -> PathBuf {
 /// If /dev/urandom cannot be read, or the files cannot be written.
 pub fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<()> {
     let keys = folder.join("keys");
-    fs::create_dir_all(&keys).with_context(|| format!("{}", keys.display()))?;
-    fs::set_permissions(&keys, Permissions::from_mode(0o700))?;
-    let mut random = File::open("/dev/urandom")?;
+    file::create_private_folder(&keys).with_context(|| format!("{}", keys.display()))?;
     let mut public = nodes.to_le_bytes().to_vec();
     let mut listed = format!(
         "# The public keys of the ledger's founders. This file contains no secrets.\n\
@@ -53,9 +52,8 @@ pub fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<()> {
         if path.exists() {
             fs::remove_file(&path)?;
         }
-        let mut seed = [0; KEY_BYTES];
-        random.read_exact(&mut seed)?;
-        File::options().create_new(true).write(true).mode(0o600).open(&path)?.write_all(&seed)?;
+        let mut seed = new_secret()?;
+        file::private().create_new(true).write(true).open(&path)?.write_all(&seed)?;
         // This clears the buffer: the secret is only in the file now.
         let key = SigningKey::take(&mut seed);
         let bytes = key.verifying_key().to_bytes();
@@ -78,6 +76,11 @@ pub(super) fn read_secret(path: &Path) -> std::io::Result<[u8; KEY_BYTES]> {
     File::open(path)?.read_exact(&mut secret).map(|()| secret)
 }
 
+/// Random bytes from the operating system.
+pub(super) fn new_secret() -> std::io::Result<[u8; KEY_BYTES]> {
+    read_secret("/dev/urandom".as_ref())
+}
+
 /// Creates the keys of a node that joins. The founders sign its invitation, also after they were removed.
 pub(super) fn invite(folder: &Path, node: u16) -> anyhow::Result<()> {
     invite_with(folder, &read_public(&public_path(folder))?, node, &|_, _| None)
@@ -94,7 +97,7 @@ pub fn invite_with(
     let secrets =
         founders.keyring.members().filter_map(|(it, _)| read_secret(&path(folder, it.get())).ok());
     let signers = Vec::from_iter(secrets.map(|mut secret| SigningKey::take(&mut secret)));
-    let secret = read_secret("/dev/urandom".as_ref())?;
+    let secret = new_secret()?;
     let key = SigningKey::take(&mut secret.clone()).verifying_key();
     let rest =
         founders.invite(NodeId::new(node).context("invalid node number")?, key, &signers, &|it| {
@@ -102,12 +105,8 @@ pub fn invite_with(
         });
     let rest =
         rest.context("the folder 'keys' lacks the secret keys of a quorum of the founders")?;
-    let mut file = File::options()
-        .create(true)
-        .truncate(true)
-        .write(true)
-        .mode(0o600)
-        .open(path(folder, node))?;
+    let mut file =
+        file::private().create(true).truncate(true).write(true).open(path(folder, node))?;
     file.write_all(&[&secret, &rest[..]].concat())?;
     Ok(file.sync_all()?)
 }
@@ -177,6 +176,8 @@ pub fn read_public(path: &Path) -> anyhow::Result<Keys> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     const CLUSTER: &str = "00c0ffee00c0ffee";

@@ -51,6 +51,7 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let contact = others().find(is_there).or_else(|| others().next());
     let tap_number = tap.as_ref().map(AsRawFd::as_raw_fd);
     super::token::ensure(Path::new("."))?;
+    super::link_keys::ensure(Path::new("."), description, node)?;
     let mut command = machine::command(description, node, tap_number, format, contact);
     serial_log::record_start(node)?;
     booted::record(node, &description.image);

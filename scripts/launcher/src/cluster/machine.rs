@@ -7,11 +7,14 @@ use base::limits;
 use gateway::Forward;
 
 use super::disks::{self, Format};
-use super::keys;
 use super::network;
 use super::process;
 use super::state::{Accel, Description, Machine, Net, Reads, Services};
+use super::{confinement, keys, link_keys};
 use crate::{clock, image};
+
+/// The program that runs a machine.
+pub(super) const QEMU: &str = "qemu-system-x86_64";
 
 /// The cache for translated code, in MiB: enough for a small image.
 const TRANSLATION_CACHE_MIB: u32 = 32;
@@ -78,7 +81,7 @@ pub fn command(
     format: Format,
     contact: Option<u16>,
 ) -> Command {
-    let mut command = Command::new("qemu-system-x86_64");
+    let mut command = Command::new(QEMU);
     command.args(["-name", &process::qemu_name(node)]);
     let launched_ms = clock::since_1970().as_millis();
     let settings = settings(description, node, format, contact);
@@ -92,6 +95,7 @@ pub fn command(
         client_nic(description, node),
         drive(description, node),
         entropy(description),
+        confinement::sandbox(),
     ] {
         command.args(words);
     }
@@ -169,7 +173,7 @@ pub fn boot(description: &Description, node: u16, settings: &str) -> Vec<String>
 
 /// The files that a node gets through fw_cfg: their names there, and their paths in the cluster's folder.
 pub fn secrets(description: &Description, node: u16) -> Vec<(&'static str, PathBuf)> {
-    let mut files = Vec::new();
+    let mut files = vec![("opt/coterie/link-key", link_keys::path(Path::new("."), node))];
     if description.has_key(node) {
         files.push(("opt/coterie/keys", keys::path(Path::new("."), node)));
     }
@@ -218,7 +222,8 @@ pub fn settings(
          {}{}",
         description.id,
         super::tracing::settings(description)
-            + &super::token::settings(description, Path::new(".")),
+            + &super::token::settings(description, Path::new("."))
+            + &link_keys::setting(description, node),
         super::append::of_node(&description.append, node)
     )
 }

@@ -61,6 +61,7 @@ fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)
         "cluster '{}' already has the maximum of {NODES_MAX} nodes",
         description.name
     );
+    description.links = description.links.among(&status::of(&description));
     let node = description.next_node;
     anyhow::ensure!(
         node <= NUMBER_MAX,

@@ -9,6 +9,7 @@ mod boot;
 mod booted;
 pub mod client;
 pub mod config;
+mod confinement;
 pub mod console;
 pub mod containers;
 mod copies;
@@ -19,6 +20,7 @@ pub mod handover;
 pub mod hosts;
 pub mod keys;
 pub mod launch;
+pub mod link_keys;
 pub mod logs;
 pub mod machine;
 pub mod members;
@@ -79,6 +81,7 @@ pub fn enter(folder: &Folder) -> anyhow::Result<Description> {
         format!("cluster '{}' does not exist; create it with '{up}'", folder.name())
     })?;
     folder.enter()?;
+    confinement::protect(&description);
     serial_log::limit_all(description.node_numbers());
     Ok(description)
 }

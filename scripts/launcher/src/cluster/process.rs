@@ -132,13 +132,15 @@ fn role(words: &[String]) -> Option<Role> {
 /// # Errors
 /// If it cannot be started.
 pub fn start(command: &mut Command, log: &Path) -> anyhow::Result<Child> {
-    let file = fs::File::options().create(true).append(true).open(log)?;
+    let file = crate::file::private().create(true).append(true).open(log)?;
     command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-    // SAFETY: between fork and exec only a system call is made.
+    // SAFETY: between fork and exec only system calls are made.
     unsafe {
         command.pre_exec(|| {
             // A new session, so that Ctrl-C and hang-ups do not reach it.
             nix::unistd::setsid()?;
+            // Its sockets control machines, and its files have their data.
+            libc::umask(0o077);
             Ok(())
         });
     }

@@ -36,7 +36,7 @@ pub fn record_start(node: u16) -> io::Result<()> {
     let path = machine::serial_log(node);
     limit(&path, BYTES_MAX)?;
     let record = start_record(u64::try_from(clock::since_1970().as_millis()).unwrap_or(u64::MAX));
-    File::options().create(true).append(true).open(path)?.write_all(record.as_bytes())
+    crate::file::private().create(true).append(true).open(path)?.write_all(record.as_bytes())
 }
 
 fn start_record(since_1970_ms: u64) -> String {
@@ -80,7 +80,8 @@ fn limit(path: &Path, bytes_max: u64) -> io::Result<()> {
     // If no command was used for long, only the end is kept.
     file.seek(SeekFrom::Start(if bytes > 2 * bytes_max { bytes - bytes_max } else { 0 }))?;
     let copy = path.with_extension("log.new");
-    io::copy(&mut &*file, &mut File::create(&copy)?)?;
+    let mut to = crate::file::private().write(true).create(true).truncate(true).open(&copy)?;
+    io::copy(&mut &*file, &mut to)?;
     fs::rename(copy, previous(path))?;
     // Only what the node prints in this moment is lost.
     file.set_len(0)?;

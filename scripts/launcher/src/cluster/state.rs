@@ -10,6 +10,7 @@ use gateway::Forward;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
+use super::link_keys::Links;
 use super::{mesh, moved, remote};
 use crate::{file, image};
 
@@ -175,6 +176,9 @@ pub struct Description {
     /// The later nodes that were given keys.
     #[serde(default)]
     pub invited: BTreeSet<u16>,
+    /// Whether their links may be in clear.
+    #[serde(default)]
+    pub links: Links,
     /// Whether their clocks count instructions, one nanosecond each, for benchmarks.
     #[serde(default)]
     pub counts_instructions: bool,
@@ -363,7 +367,8 @@ impl Folder {
     /// # Errors
     /// If the lock is taken.
     pub fn lock(&mut self) -> anyhow::Result<()> {
-        fs::create_dir_all(&self.path).with_context(|| format!("{}", self.path.display()))?;
+        file::create_private_folder(&self.path)
+            .with_context(|| format!("{}", self.path.display()))?;
         let file = File::create(self.path.join("lock"))
             .context("cannot lock the cluster, which may belong to another user")?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock);
@@ -390,6 +395,12 @@ impl Folder {
         let text = match fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                anyhow::bail!(
+                    "{} belongs to another user; run this as that user",
+                    self.path.display()
+                )
+            }
             Err(error) => return Err(error).context(format!("{}", path.display())),
         };
         let description: Result<Description, _> = serde_json::from_slice(&text);
@@ -460,6 +471,7 @@ impl Description {
             has_keys: false,
             ledger_members: LedgerMembers::Fixed,
             invited: BTreeSet::new(),
+            links: Links::Encrypted,
             counts_instructions: false,
             trace: None,
             otlp: None,

@@ -262,6 +262,7 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     align(&rows)
         + &reasons.chain(nodes.iter().filter_map(warnings)).collect::<String>()
         + &clock_warning(nodes).unwrap_or_default()
+        + &super::link_keys::warning(nodes).unwrap_or_default()
 }
 
 /// What a node has run out of lately, as lines.
@@ -296,7 +297,7 @@ mod tests {
 
     #[test]
     fn warnings_follow_the_table() {
-        let raft = json!({ "health": "healthy", "warnings": "a is full | b is full" });
+        let raft = json!({ "health": "healthy", "links": "encrypted", "warnings": "a is full | b is full" });
         let (health, raft) = (Health::of_raft(&raft), Some(raft));
         let status =
             NodeStatus { node: 1, state: "running", pid: None, reason: None, raft, health };

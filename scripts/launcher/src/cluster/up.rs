@@ -46,6 +46,7 @@ pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
         None => create(&folder, options)?,
     };
     folder.enter()?;
+    super::confinement::protect(&description);
     if options.image.is_some() {
         upgrade::check_finished("change the image")?;
     }
@@ -296,6 +297,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     let description = Description {
         ledger_members: ledger_members(options, None, &image)?,
         invited: BTreeSet::new(),
+        links: super::link_keys::Links::of_image(&image),
         http: options.http.unwrap_or_default().check(&image)?,
         name,
         id: random_id()?,
@@ -328,6 +330,9 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     let description = tracing::configure(description, options)?;
     if description.has_keys {
         keys::make(folder.path(), &description.id, nodes)?;
+    }
+    for node in description.node_numbers() {
+        super::link_keys::ensure(folder.path(), &description, node)?;
     }
     token::ensure(folder.path())?;
     folder.save(&description)?;

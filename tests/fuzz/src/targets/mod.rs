@@ -39,6 +39,7 @@ mod resp;
 mod routed;
 mod sched;
 mod scsi;
+mod sealed;
 mod settings;
 mod store;
 mod stream;
@@ -98,6 +99,12 @@ pub(crate) const ALL: &[Target] = &[
         "frames between nodes: what is read is written back",
         100_000,
         envelope::run,
+    ),
+    target(
+        "sealed",
+        "encrypted links under attack: only what was sent arrives, once",
+        300,
+        sealed::run,
     ),
     target("links", "frames in any order: no buffer is lost, memory is bounded", 5_000, links::run),
     target(

@@ -25,6 +25,9 @@ const LEASES_EVERY: u64 = 4;
 /// One run in this many has the ledger, if its profile allows that. Each entry costs many signatures.
 const LEDGER_EVERY: u64 = 6;
 
+/// Of so many runs, three have encrypted links, and in one the founders get keys when they restart.
+const LINK_KEYS_AMONG: u64 = 8;
+
 /// In one run in this many, starts wait for silent members as long as usual.
 const ADMISSION_TIMEOUT_EVERY: u64 = 5;
 
@@ -59,6 +62,9 @@ pub struct Plan {
     pub reactions: Vec<Reaction>,
     /// Whether the nodes run the ledger, and clients append to it.
     pub has_ledger: bool,
+    /// From which of their starts on the founders have link keys. Traces cannot show what encrypted frames
+    /// say.
+    pub first_start_with_key: Option<u64>,
     /// Whether a client takes locks, whose expiry is checked.
     pub has_locks: bool,
     /// If users run containers: after one in how many of its slices a program is replaced by its snapshot.
@@ -119,6 +125,12 @@ impl Plan {
         if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
             plan.tuning.admission_timeout = node::admission::ADMISSION_TIMEOUT;
         }
+        plan.first_start_with_key = match Prng::new(seed.rotate_left(32)).below(LINK_KEYS_AMONG) {
+            _ if is_given => None,
+            0..3 => Some(1),
+            3 => Some(2),
+            _ => None,
+        };
         plan
     }
 
@@ -172,6 +184,7 @@ impl Plan {
             faults: Vec::new(),
             reactions: Vec::new(),
             has_ledger: false,
+            first_start_with_key: None,
             has_locks: false,
             restores_every: None,
             load: None,

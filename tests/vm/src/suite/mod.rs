@@ -48,6 +48,7 @@ mod rolling;
 mod same_number;
 mod scheduling;
 mod scripts;
+mod security;
 mod serves;
 mod shell;
 mod sizes;
@@ -298,6 +299,8 @@ pub const ALL: &[Test] = &[
     default("old-disk", 120, old_disks::yesterday),
     full("old-services", 120, old_disks::services),
     full("running-copy", 60, old_disks::ledger_only),
+    default("private-files", 60, security::private),
+    default("encrypted-links", 90, security::links),
     full("same-number", 60, same_number::impostor),
     full("twins", 60, same_number::twin),
     default("gateway", 60, gateway::connections),

@@ -79,6 +79,7 @@ pub fn from_last_release(world: &mut World) -> Result<()> {
             run(&cluster, &["--hold", "--image", CURRENT])?["result"] == "held",
             "the upgrade is not held"
         );
+        ensure!(cluster.run(&["status"])?.contains("can pose as a member"), "status does not warn");
         run(&cluster, &["--rollback"])?;
         ensure!(
             run(&cluster, &["--image", CURRENT])?["result"] == "upgraded",
@@ -87,6 +88,12 @@ pub fn from_last_release(world: &mut World) -> Result<()> {
         Ok(())
     })?;
     ensure!(cluster.append(3, "entry")? == 2, "the ledger does not continue");
+    super::security::expect_secrecy(&cluster)?;
+    // It is the disk that remembers: the node is told again that frames in clear may be needed.
+    cluster.control("kill", 3)?;
+    cluster.control("kill", 2)?;
+    cluster.control("start", 2)?;
+    ensure!(cluster.raft(2)?["links"] == "encrypted", "a restart lets frames in clear in again");
     Ok(())
 }
 

@@ -6,7 +6,8 @@
 //!
 //! A frame consists of Ethernet, IPv4 and UDP headers (so that it passes any bridge, and all tools can
 //! display it), the header defined in [`wire`], and a fragment of a message. Addresses are derived from node
-//! IDs, without address resolution. An idle link sends nothing and has no timer.
+//! IDs, without address resolution. An idle link sends nothing and has no timer. A node that has a key
+//! [encrypts](Links::encrypted) its frames, and then the sender of each message is proved.
 //!
 //! The set of peers may change at any time. A node of the cluster that is not a peer and sends a message
 //! becomes a guest: it may be joining, belong to a group that has changed while this node was away, or have
@@ -17,6 +18,7 @@ mod admission;
 mod assembly;
 mod datagrams;
 mod disconnecting;
+mod encryption;
 pub(crate) mod frame;
 mod guests;
 mod lane;
@@ -26,6 +28,7 @@ mod peer;
 mod round_robin;
 mod rtt;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -36,6 +39,8 @@ use wire::{FrameError, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
 
 use crate::addresses::node_of_mac;
 use admission::Admission;
+use encryption::Encryption;
+pub use encryption::{Protection, Secrets};
 use guests::Guests;
 use memory::Memory;
 use peer::Peer;
@@ -146,6 +151,8 @@ pub struct Links {
     /// The nodes in `peers` that are guests.
     guests: Guests,
     admission: Admission,
+    /// If the node has a key.
+    encryption: Option<Box<Encryption>>,
     /// The first stream number of a new link. It follows those of all removed links, so that a peer that
     /// remembers one of them can tell the difference.
     first_stream: u32,
@@ -165,7 +172,7 @@ impl Links {
     pub fn new(config: Config, pool: Pool) -> Links {
         assert!(config.epoch > 0, "a node that runs has started");
         assert!(config.nonce != 0, "a node that runs has drawn a number");
-        let content_max = frame::content_max(config.mtu, &pool);
+        let content_max = frame::content_max(config.mtu, 0, &pool);
         let own = config.id;
         let peers = config.peers.iter().filter(|peer| **peer != own);
         let first_stream = 1;
@@ -180,6 +187,7 @@ impl Links {
             peers,
             guests: Guests::default(),
             admission: Admission::default(),
+            encryption: None,
             first_stream,
             messages: VecDeque::new(),
             round_robin: RoundRobin::default(),
@@ -200,7 +208,7 @@ impl Links {
         let own = self.config.id;
         for peer in peers.iter().filter(|peer| **peer != own) {
             self.guests.remove(*peer);
-            self.ensure_link(*peer);
+            self.ensure_link(*peer, now);
         }
         let leaves = |id: &NodeId| !peers.contains(id) && !self.guests.contains(*id);
         let leaving: Vec<NodeId> = self.peers.keys().copied().filter(leaves).collect();
@@ -211,17 +219,23 @@ impl Links {
         }
     }
 
-    fn ensure_link(&mut self, id: NodeId) {
-        let content_max = frame::content_max(self.config.mtu, &self.pool);
+    fn content_max(&self) -> usize {
+        frame::content_max(self.config.mtu, self.trailer_bytes(), &self.pool)
+    }
+
+    fn ensure_link(&mut self, id: NodeId, now: Instant) {
+        let content_max = self.content_max();
         let own_life = Life { epoch: self.config.epoch, nonce: self.config.nonce };
         let (first_stream, admission) = (self.first_stream, &self.admission);
         let link = || admission.restrict(id, Peer::new(own_life, first_stream, content_max));
         self.peers.entry(id).or_insert_with(link);
+        self.connect(id, now);
     }
 
     fn forget(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.remove(&id) {
             self.first_stream = self.first_stream.max(peer.next_stream());
+            self.disconnect(id);
         }
     }
 
@@ -259,7 +273,7 @@ impl Links {
         trace: TraceContext,
         content: Bytes,
     ) -> Result<(), SendError> {
-        if content.is_empty() || content.len() > frame::content_max(self.config.mtu, &self.pool) {
+        if content.is_empty() || content.len() > self.content_max() {
             return Err(SendError::Length);
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
@@ -274,21 +288,22 @@ impl Links {
     }
 
     /// Handles a received frame.
-    pub fn handle_frame(&mut self, frame: Frame, now: Instant) -> Disposition {
+    pub fn handle_frame(&mut self, mut frame: Frame, now: Instant) -> Disposition {
         if self.is_disconnected && self.is_from_node(&frame) {
             return Disposition::Taken;
         }
-        let Some(content) = frame::content_of(&frame) else {
+        let Some(place) = frame::place_of_content(&frame) else {
             return match notice::parse(&frame) {
                 Some(station) => self.take_notice(station),
                 None => Disposition::Foreign(frame),
             };
         };
-        match self.take(content, now) {
-            Ok(()) => {
-                self.counters.received += 1;
-                Disposition::Taken
-            }
+        let taken = match &mut frame[place] {
+            sealed @ [wire::sealed::VERSION, ..] => self.take_sealed(sealed, now),
+            clear => self.take_clear(clear, now),
+        };
+        match taken {
+            Ok(()) => Disposition::Taken,
             Err(refusal) => {
                 self.counters.refused[refusal as usize] += 1;
                 Disposition::Refused(refusal)
@@ -303,16 +318,31 @@ impl Links {
         peer.map_or(Disposition::Taken, Disposition::Unreachable)
     }
 
-    fn take(&mut self, bytes: &[u8], now: Instant) -> Result<(), FrameError> {
+    fn take_clear(&mut self, bytes: &[u8], now: Instant) -> Result<(), FrameError> {
         let packet = Packet::new_checked(bytes)?;
         let source = packet.admit(self.config.cluster, self.config.id)?;
-        let repr = Repr::parse(&packet)?;
+        if self.encryption.is_some() {
+            self.admit_clear(source, Repr::parse(&packet)?.epoch, now)?;
+        }
+        self.take_envelope(source, &packet, 0, now)?;
+        self.counters.received += 1;
+        Ok(())
+    }
+
+    fn take_envelope(
+        &mut self,
+        source: NodeId,
+        packet: &Packet<&[u8]>,
+        trailer_bytes: usize,
+        now: Instant,
+    ) -> Result<(), FrameError> {
+        let repr = Repr::parse(packet)?;
         if !self.peers.contains_key(&source) {
             let has_message = !matches!(repr.kind, Kind::Acknowledgement);
             if !has_message || !self.guests.admit(source, now) {
                 return Err(FrameError::Source);
             }
-            self.ensure_link(source);
+            self.ensure_link(source, now);
         }
         self.round_robin.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
@@ -324,7 +354,7 @@ impl Links {
         if peer.mtu() != mtu {
             self.resized.insert(source);
         }
-        peer.received.count(packet.content().len());
+        peer.received.count(packet.content().len() + trailer_bytes);
         // Counts the copy from the frame, and into a message if that has several fragments.
         self.pool.count_copied(packet.content().len());
         // Only after the frame was accepted: a second machine with a guest's ID must not keep the link to the
@@ -356,7 +386,7 @@ impl Links {
     #[inline]
     pub fn poll_mtu(&mut self) -> Option<(NodeId, usize)> {
         let id = (!self.resized.is_empty()).then(|| self.resized.pop_first())??;
-        Some((id, self.peers.get(&id)?.mtu()))
+        Some((id, self.peers.get(&id)?.mtu() + self.trailer_bytes()))
     }
 
     /// Memory usage of the messages.
@@ -373,6 +403,7 @@ impl Links {
     pub fn status(&self, now: Instant) -> impl Iterator<Item = (NodeId, PeerStatus)> {
         let status = move |peer: &Peer, id| PeerStatus {
             is_guest: self.guests.contains(id),
+            is_encrypted: self.is_encrypted(id),
             ..peer.status(now)
         };
         self.peers.iter().map(move |(id, peer)| (*id, status(peer, *id)))

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use super::frame::HEADERS_BYTES;
 
 /// The content of a frame that every path of IPv4 carries. All sizes here are those of the content.
-pub(super) const CONTENT_MIN: usize = base::limits::IPV4_MTU_MIN as usize - HEADERS_BYTES;
+pub(super) const CONTENT_MIN: usize =
+    base::limits::IPV4_MTU_MIN as usize - HEADERS_BYTES - wire::sealed::TRAILER_BYTES;
 /// A search ends after this many rounds in which only the known size has passed (`MAX_PROBES`).
 const QUIET_ROUNDS: u8 = 3;
 /// How long a narrow path is not searched again (`PMTU_RAISE_TIMER`).

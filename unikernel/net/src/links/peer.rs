@@ -28,6 +28,17 @@ pub struct Life {
     pub nonce: u32,
 }
 
+impl Life {
+    pub(super) fn to_bytes(self) -> [u8; 8] {
+        (u64::from(self.nonce) << 32 | u64::from(self.epoch)).to_le_bytes()
+    }
+
+    pub(super) fn from_bytes(bytes: [u8; 8]) -> Life {
+        let both = u64::from_le_bytes(bytes);
+        Life { epoch: both as u32, nonce: (both >> 32) as u32 }
+    }
+}
+
 /// Whether the frame is a datagram of the admission service.
 pub(super) fn is_about_admission(repr: &Repr) -> bool {
     matches!(repr.kind, Kind::Datagram { service: ServiceId::ADMISSION, .. })
@@ -54,6 +65,8 @@ impl Volume {
 pub struct PeerStatus {
     /// Whether the node is a guest, which only has a link for a while.
     pub is_guest: bool,
+    /// Whether there is a session with it.
+    pub is_encrypted: bool,
     /// Number of starts of the peer, if it was ever heard.
     pub epoch: Option<u32>,
     /// Time since it was last heard.
@@ -90,6 +103,8 @@ pub(super) struct Peer {
     expected: Option<Life>,
     /// Whether only datagrams of the admission service pass.
     is_muted: bool,
+    /// Whether all frames wait for a handshake.
+    pub(super) is_held: bool,
     datagrams: Datagrams,
     urgent: LaneState,
     bulk: LaneState,
@@ -111,6 +126,7 @@ impl Peer {
             identity: None,
             expected: None,
             is_muted: false,
+            is_held: false,
             datagrams: Datagrams::default(),
             urgent: LaneState::new(),
             bulk: LaneState::new(),
@@ -283,7 +299,7 @@ impl Peer {
         self.stream.saturating_add(1)
     }
 
-    /// The size of the largest packet that is sent, in bytes.
+    /// The size of the largest packet that is sent, without a trailer, in bytes.
     pub(super) fn mtu(&self) -> usize {
         self.path.content_max() + super::frame::HEADERS_BYTES
     }
@@ -304,13 +320,13 @@ impl Peer {
 
     #[inline(always)]
     pub(super) fn has_frame(&self, now: Instant) -> bool {
-        self.has_urgent_frame(now) || (self.bulk.has_frame(now) && !self.is_muted)
+        self.has_urgent_frame(now) || (self.bulk.has_frame(now) && !self.is_muted && !self.is_held)
     }
 
     /// Whether [`Peer::next_frame`] would return a frame that is not bulk traffic.
     pub(super) fn has_urgent_frame(&self, now: Instant) -> bool {
-        !self.datagrams.is_empty()
-            || ((self.urgent.has_frame(now) || self.path.has_frame()) && !self.is_muted)
+        let is_ready = || (self.urgent.has_frame(now) || self.path.has_frame()) && !self.is_muted;
+        !self.is_held && (!self.datagrams.is_empty() || is_ready())
     }
 
     /// The next frame, as header and content; urgent frames come first.
@@ -404,12 +420,13 @@ impl Peer {
             self.bulk.poll_timeout(),
             self.path.poll_timeout(),
         ]);
-        due.filter(|_| !self.is_muted)
+        due.filter(|_| !self.is_muted && !self.is_held)
     }
 
     pub(super) fn status(&self, now: Instant) -> PeerStatus {
         PeerStatus {
             is_guest: false,
+            is_encrypted: false,
             epoch: self.identity.map(|(life, _)| life.epoch),
             silent: self.heard.map(|heard| now.since(heard)),
             rtt: self.rtt.smoothed(),

@@ -6,8 +6,10 @@ use alloc::vec::Vec;
 
 use base::{Instant, NodeId};
 use pool::Frame;
+use wire::sealed::TRAILER_BYTES;
 use wire::{Kind, Lane};
 
+use super::encryption::Fate;
 use super::peer::Peer;
 use super::{Links, Urgency, frame};
 
@@ -27,6 +29,17 @@ pub(super) struct RoundRobin {
 #[derive(Clone, Copy, Debug)]
 struct Idle {
     until: Option<Instant>,
+}
+
+/// A frame that can be sent.
+#[derive(Clone, Copy)]
+enum Ready {
+    /// One of a handshake, or a sign of life.
+    Signal,
+    Envelope {
+        id: NodeId,
+        is_sealed: bool,
+    },
 }
 
 impl Idle {
@@ -60,7 +73,7 @@ impl Links {
         if self.is_disconnected {
             self.lose_frames(now);
         }
-        let next = self.next_to_serve(now, Peer::has_frame);
+        let next = self.next_ready(now, Peer::has_frame);
         if next.is_none() {
             self.round_robin
                 .busy
@@ -75,29 +88,49 @@ impl Links {
         if self.is_disconnected || self.round_robin.rest.is_some_and(|rest| rest.lasts(now)) {
             return self.poll_transmit(now);
         }
-        let next = self.next_to_serve(now, Peer::has_urgent_frame);
+        let next = self.next_ready(now, Peer::has_urgent_frame);
         self.serve(next?, now)
     }
 
-    /// The next frame of a peer that has one.
-    fn serve(&mut self, next: NodeId, now: Instant) -> Option<(Urgency, Frame)> {
+    /// What can be sent next. Frames for which there is no session are lost here; the windows of the lanes
+    /// bound their number.
+    fn next_ready(&mut self, now: Instant, has_frame: fn(&Peer, Instant) -> bool) -> Option<Ready> {
+        while !self.has_signal() {
+            let id = self.next_to_serve(now, has_frame)?;
+            match self.fate(id, now) {
+                Fate::Waits => {}
+                Fate::Lost => drop(self.peers.get_mut(&id)?.next_frame(&self.config, id, now)?),
+                fate => return Some(Ready::Envelope { id, is_sealed: fate == Fate::Sealed }),
+            }
+        }
+        Some(Ready::Signal)
+    }
+
+    fn serve(&mut self, ready: Ready, now: Instant) -> Option<(Urgency, Frame)> {
         let Some(frame) = self.pool.allocate_frame() else {
             self.counters.pool_empty += 1;
             return None;
         };
-        let peer = self.peers.get_mut(&next)?;
-        self.round_robin.last_served = Some(next);
         self.counters.sent += 1;
-        let (repr, content) = peer.next_frame(&self.config, next, now)?;
+        let Ready::Envelope { id, is_sealed } = ready else {
+            return Some((Urgency::Datagram, self.write_signal(frame)?));
+        };
+        let peer = self.peers.get_mut(&id)?;
+        self.round_robin.last_served = Some(id);
+        let (repr, content) = peer.next_frame(&self.config, id, now)?;
         let urgency = match (repr.kind, repr.lane) {
             (Kind::Datagram { .. }, _) => Urgency::Datagram,
             (Kind::Acknowledgement, _) => Urgency::Acknowledgement,
             (Kind::Data { .. }, Lane::Urgent) => Urgency::Urgent,
             (Kind::Data { .. }, Lane::Bulk) => Urgency::Bulk,
         };
-        peer.sent.count(content.len());
+        peer.sent.count(content.len() + if is_sealed { TRAILER_BYTES } else { 0 });
         self.pool.count_copied(content.len());
-        Some((urgency, frame::build(frame, &repr, &content)))
+        let frame = match is_sealed {
+            true => self.seal(frame, &repr, &content),
+            false => frame::build(frame, &repr, &content),
+        };
+        Some((urgency, frame))
     }
 
     /// Whether a frame waits for a buffer or for queue space; valid after [`Links::poll_transmit`] or
@@ -127,6 +160,7 @@ impl Links {
         while let Some(guest) = self.guests.take_silent(now) {
             self.forget(guest);
         }
+        self.repeat_handshakes(now);
         for id in &self.round_robin.busy {
             let Some(peer) = self.peers.get_mut(id) else { continue };
             let mtu = peer.mtu();
@@ -145,7 +179,11 @@ impl Links {
     fn next_deadline(&self) -> Option<Instant> {
         let peers =
             self.round_robin.busy.iter().filter_map(|id| self.peers.get(id)?.poll_timeout()).min();
-        Instant::earliest([peers, self.guests.poll_timeout()])
+        Instant::earliest([
+            peers,
+            self.guests.poll_timeout(),
+            self.encryption.as_ref().and_then(|it| it.due),
+        ])
     }
 
     pub(super) fn check_round_robin(&self) {

@@ -42,6 +42,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("last_index", status.last_index.0)
         .with("persisted_index", status.persisted_index.0)
         .with("reads", if status.lease_reads { "lease" } else { "index" })
+        .with("links", links.protection().name())
         .with("damage", damage(&status.damage))
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))

@@ -58,8 +58,10 @@ pub fn are_stable(world: &mut World) -> Result<()> {
         ensure!(settings.contains(words) && !settings.contains("format"), "{settings}");
     }
     let keys = export.path("hosts/b/keys");
-    ensure!(fs::read_dir(&keys)?.count() == 1, "host b has the keys of other nodes");
-    ensure!(fs::metadata(keys.join("node-2"))?.permissions().mode() & 0o777 == 0o600);
+    ensure!(fs::read_dir(&keys)?.count() == 2, "host b has the keys of others");
+    for name in ["node-2", "node-2.link"] {
+        ensure!(fs::metadata(keys.join(name))?.permissions().mode() & 0o777 == 0o600);
+    }
     let domain = export.path(&format!("hosts/a/{}.xml", export.machine(1)));
     let parse = "import sys, xml.etree.ElementTree as t; \
         print(t.parse(sys.argv[1]).find('*/disk/source').attrib)";

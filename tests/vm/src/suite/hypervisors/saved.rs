@@ -1,5 +1,7 @@
 //! Reads by lease, after the leader's machine has stood still together with its clock.
 
+use std::io::{Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -62,7 +64,11 @@ pub fn leader_saved(world: &mut World) -> Result<()> {
 
     let (leader, _, mut monitor) = stop_leader(&cluster, "third")?;
     let mut restored = Machine::of(cluster.pid(leader)?)?;
-    monitor.execute("migrate", json!({ "uri": "exec:cat >saved" }))?;
+    // QEMU's sandbox lets it start no program that would write a file.
+    let listener = UnixListener::bind(cluster.folder().join("save.sock"))?;
+    monitor.execute("migrate", json!({ "uri": "unix:save.sock" }))?;
+    let mut saved = Vec::new();
+    listener.accept()?.0.read_to_end(&mut saved)?;
     wait::until("it is saved", ELECTION_WITHIN, || {
         Ok(monitor.execute("query-migrate", json!({}))?["status"] == "completed")
     })?;
@@ -70,8 +76,12 @@ pub fn leader_saved(world: &mut World) -> Result<()> {
     cluster.control("kill", leader)?;
     cluster.partition(leader, &other_nodes(leader))?;
     cluster.write(other_nodes(leader)[0], "x", "fourth")?;
-    restored.add(&["-incoming", "exec:cat saved", "-S"]);
+    restored.add(&["-incoming", "unix:restore.sock", "-S"]);
     let _qemu = Program(restored.start()?);
+    wait::until("it takes its state", ELECTION_WITHIN, || {
+        UnixStream::connect(cluster.folder().join("restore.sock"))?.write_all(&saved)?;
+        Ok(true)
+    })?;
     expect_fresh(first_answer(&cluster, leader)?, "fourth")?;
     Ok(())
 }

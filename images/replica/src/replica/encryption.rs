@@ -1,0 +1,80 @@
+//! Takes the links from clear to encrypted, for good, and keeps removed members out.
+
+use alloc::string::String;
+
+use base::{Instant, NodeId};
+use crypto::Random;
+use log::Level;
+use net::links::{self, Links, Protection, Secrets};
+
+use super::{LogOutput, Member, ReplicatedLog};
+use crate::ENCRYPTION_VERSION;
+
+const NO_KEY: &str =
+    "the links of this node are encrypted, and it was started without its link key";
+
+impl ReplicatedLog {
+    /// See [`Links::renew`].
+    pub fn renew_links(&mut self, random: Random, now: Instant) {
+        match (&mut self.member, &mut self.config.secrets) {
+            (Some(member), _) => member.links.renew(random, now),
+            (None, Some(secrets)) => secrets.random = random,
+            (None, None) => {}
+        }
+    }
+
+    /// The links of this start. `is_encrypted` is what the disk says, which no setting overrides.
+    pub(super) fn open_links(
+        &mut self,
+        config: links::Config,
+        is_encrypted: bool,
+        now: Instant,
+    ) -> Result<Links, String> {
+        let pool = self.packets.clone();
+        match self.config.secrets.take() {
+            Some(secrets) => {
+                let accepts_clear = secrets.accepts_clear && !is_encrypted;
+                Ok(Links::encrypted(config, pool, Secrets { accepts_clear, ..secrets }, now))
+            }
+            None if is_encrypted => Err(NO_KEY.into()),
+            None => Ok(Links::new(config, pool)),
+        }
+    }
+
+    /// Refuses frames in clear once no member needs them: each has shown a key, and none can go back to an
+    /// image that has no use for it.
+    #[inline]
+    pub(super) fn end_clear_links(&mut self, now: Instant) {
+        let Some(Member { raft, links, members, admission, .. }) = &mut self.member else { return };
+        let (protection, own) = (links.protection(), self.config.raft.id);
+        if admission.is_encrypted()
+            || protection == Protection::Clear
+            || members.formats().enabled < ENCRYPTION_VERSION
+        {
+            return;
+        }
+        if protection == Protection::Mixed {
+            if !raft.configuration().members().all(|id| id == own || links.is_encrypted(id)) {
+                return;
+            }
+            links.refuse_clear();
+            let text = "all members have link keys: frames in clear are refused from now on";
+            self.outputs.push_back(LogOutput::Log(Level::Info, "net", text.into()));
+        }
+        admission.set_encrypted(now);
+    }
+
+    /// Whether the removal of this node is committed. It keeps its key, and may only learn of its removal.
+    pub(super) fn is_revoked(&self, node: NodeId) -> bool {
+        self.member.as_ref().is_some_and(|member| member.raft.is_stranger(node))
+    }
+
+    /// Counts a message of such a node, and tells it why that was dropped.
+    #[cold]
+    pub(super) fn refuse_revoked(&mut self, node: NodeId) {
+        if let Some(member) = &mut self.member {
+            member.raft.note_stranger();
+            member.members.tell_removed(node);
+        }
+    }
+}

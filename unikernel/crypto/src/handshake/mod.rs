@@ -1,0 +1,169 @@
+//! The handshake between two nodes: Noise XX, in which each shows its [credential](crate::LinkKey).
+//!
+//! ```text
+//! initiation  → psk, e
+//! response    ← e, ee, s, es    credential, greeting
+//! conclusion  → s, se           credential, greeting
+//! ```
+//!
+//! The pre-shared key is a digest of the cluster's public key, which is never sent. It authenticates nobody,
+//! but lets a node drop the initiations of strangers before it does any arithmetic on the curve.
+
+mod primitives;
+#[cfg(test)]
+mod tests;
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::fmt;
+
+use base::NodeId;
+use base::codec::Codec;
+use snow::{Builder, HandshakeState};
+use zeroize::Zeroizing;
+
+use crate::{Cipher, Forged, Hasher, KEY_BYTES, LinkKey, Random, SIGNATURE_BYTES, TAG_BYTES};
+use primitives::Primitives;
+
+const PROTOCOL: &str = "Noise_XXpsk0_25519_ChaChaPoly_SHA256";
+const PAYLOAD_BYTES: usize = SIGNATURE_BYTES + size_of::<Greeting>();
+/// The response is the longest message.
+const MESSAGE_MAX_BYTES: usize = 2 * (KEY_BYTES + TAG_BYTES) + PAYLOAD_BYTES;
+
+/// What each side tells the other, in secret.
+pub type Greeting = [u8; 8];
+
+/// The result of a handshake.
+#[derive(Debug)]
+pub struct Established {
+    /// For what this node sends.
+    pub sending: Cipher,
+    /// For what the peer sends.
+    pub receiving: Cipher,
+    /// The peer's greeting.
+    pub greeting: Greeting,
+}
+
+/// One side of a handshake with one peer.
+pub struct Handshake {
+    state: Box<HandshakeState>,
+    peer: NodeId,
+}
+
+impl Handshake {
+    /// Begins a handshake, and returns the initiation. Both sides must use the same `number`.
+    pub fn initiate(
+        key: &LinkKey,
+        peer: NodeId,
+        number: u32,
+        random: &mut Random,
+    ) -> (Handshake, Vec<u8>) {
+        let mut handshake = Handshake::new(key, (key.node, peer), number, random);
+        let initiation = handshake.write(&[]);
+        (handshake, initiation)
+    }
+
+    /// Checks an initiation, which takes only hashing. It may be a replay.
+    ///
+    /// # Errors
+    /// If it was not made for this node, peer and number by somebody who knows the cluster's public key.
+    pub fn accept(
+        key: &LinkKey,
+        peer: NodeId,
+        number: u32,
+        initiation: &[u8],
+        random: &mut Random,
+    ) -> Result<Handshake, Forged> {
+        let mut handshake = Handshake::new(key, (peer, key.node), number, random);
+        handshake.state.read_message(initiation, &mut []).map_err(|_| Forged)?;
+        Ok(handshake)
+    }
+
+    /// The response to an initiation that was accepted.
+    ///
+    /// # Panics
+    /// If it is not the turn of this side.
+    pub fn respond(&mut self, key: &LinkKey, greeting: Greeting) -> Vec<u8> {
+        self.write(&(key.credential, greeting).to_bytes())
+    }
+
+    /// Reads the response, and returns the conclusion.
+    ///
+    /// # Errors
+    /// If it does not prove that it is from the peer. See [`Handshake::is_spoilt`].
+    pub fn conclude(
+        &mut self,
+        key: &LinkKey,
+        greeting: Greeting,
+        response: &[u8],
+    ) -> Result<(Established, Vec<u8>), Forged> {
+        let theirs = self.read(key, response)?;
+        let conclusion = self.respond(key, greeting);
+        Ok((self.split(theirs), conclusion))
+    }
+
+    /// Reads the conclusion.
+    ///
+    /// # Errors
+    /// If it does not prove that it is from the peer. See [`Handshake::is_spoilt`].
+    pub fn finish(&mut self, key: &LinkKey, conclusion: &[u8]) -> Result<Established, Forged> {
+        let theirs = self.read(key, conclusion)?;
+        Ok(self.split(theirs))
+    }
+
+    /// After an error: whether no later message can succeed. A damaged message does not spoil a handshake,
+    /// but an intact one with a wrong credential does.
+    pub fn is_spoilt(&self) -> bool {
+        self.state.is_my_turn()
+    }
+
+    fn new(
+        key: &LinkKey,
+        (initiator, responder): (NodeId, NodeId),
+        number: u32,
+        random: &mut Random,
+    ) -> Handshake {
+        let prologue = ((key.cluster.0, number), (initiator, responder)).to_bytes();
+        let mut gate = Hasher::default();
+        gate.update(b"coterie link gate").update(&key.authority.to_bytes());
+        let (gate, primitives) = (gate.finish().0, Primitives::new(key, random.bytes()));
+        let is_initiator = initiator == key.node;
+        let build = || {
+            let builder = Builder::with_resolver(PROTOCOL.parse()?, Box::new(primitives));
+            let builder = builder.prologue(&prologue)?.psk(0, &gate)?;
+            let builder = builder.local_private_key(&*key.secret)?;
+            if is_initiator { builder.build_initiator() } else { builder.build_responder() }
+        };
+        let state = Box::new(build().expect("the protocol has all that it needs"));
+        Handshake { state, peer: if is_initiator { responder } else { initiator } }
+    }
+
+    fn write(&mut self, payload: &[u8]) -> Vec<u8> {
+        let mut message = [0; MESSAGE_MAX_BYTES];
+        let length = self.state.write_message(payload, &mut message);
+        message[..length.expect("it is the turn of this side")].to_vec()
+    }
+
+    fn read(&mut self, key: &LinkKey, message: &[u8]) -> Result<Greeting, Forged> {
+        let mut payload = [0; PAYLOAD_BYTES];
+        let length = self.state.read_message(message, &mut payload).map_err(|_| Forged)?;
+        let (credential, greeting) = Codec::from_bytes(&payload[..length]).map_err(|_| Forged)?;
+        let public = self.state.get_remote_static().ok_or(Forged)?;
+        key.is_vouched_for(self.peer, public, &credential).then_some(greeting).ok_or(Forged)
+    }
+
+    /// Snow's own transport can neither work in place nor cover a header.
+    fn split(&mut self, greeting: Greeting) -> Established {
+        let keys = Zeroizing::new(self.state.dangerously_get_raw_split());
+        let (first, second) = (Cipher::new(&keys.0), Cipher::new(&keys.1));
+        let (sending, receiving) =
+            if self.state.is_initiator() { (first, second) } else { (second, first) };
+        Established { sending, receiving, greeting }
+    }
+}
+
+impl fmt::Debug for Handshake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Handshake with node {}", self.peer)
+    }
+}

@@ -1,0 +1,134 @@
+//! Handshakes between members, impostors and strangers.
+
+use base::ClusterId;
+
+use super::*;
+use crate::{LinkKeyError, SigningKey};
+
+const CLUSTER: ClusterId = ClusterId(7);
+
+fn node(number: u16) -> NodeId {
+    NodeId::new(number).unwrap()
+}
+
+fn file(authority: u8, number: u16) -> Vec<u8> {
+    let authority = SigningKey::take(&mut [authority; KEY_BYTES]);
+    LinkKey::issue(&authority, (CLUSTER, node(number)), [number as u8; KEY_BYTES])
+}
+
+fn key(number: u16) -> LinkKey {
+    LinkKey::take((CLUSTER, node(number)), &mut file(9, number)).unwrap()
+}
+
+/// All three messages, and what both sides end with.
+fn shake(one: &LinkKey, two: &LinkKey) -> Result<([Vec<u8>; 3], [Established; 2]), Forged> {
+    let random = &mut Random::predictable(1);
+    let (mut initiator, initiation) = Handshake::initiate(one, two.node, 5, random);
+    let mut responder = Handshake::accept(two, one.node, 5, &initiation, random)?;
+    let response = responder.respond(two, [2; 8]);
+    let (first, conclusion) = initiator.conclude(one, [1; 8], &response)?;
+    let second = responder.finish(two, &conclusion)?;
+    Ok(([initiation, response, conclusion], [first, second]))
+}
+
+#[test]
+fn both_sides_get_a_key_for_each_direction() {
+    let (_, [one, two]) = shake(&key(1), &key(2)).unwrap();
+    assert_eq!((one.greeting, two.greeting), ([2; 8], [1; 8]));
+    for (from, to) in [(&one, &two), (&two, &one)] {
+        let mut text = *b"secret";
+        let tag = from.sending.encrypt(3, b"header", &mut text);
+        assert_ne!(&text, b"secret");
+        assert_eq!(from.receiving.decrypt(3, b"header", &mut text, &tag), Err(Forged), "reflected");
+        assert_eq!(to.receiving.decrypt(4, b"header", &mut text, &tag), Err(Forged));
+        assert_eq!(to.receiving.decrypt(3, b"Header", &mut text, &tag), Err(Forged));
+        to.receiving.decrypt(3, b"header", &mut text, &tag).unwrap();
+        assert_eq!(&text, b"secret");
+    }
+}
+
+/// The digest is that of another implementation, the Python package `noiseprotocol` 0.3.1.
+#[test]
+fn the_messages_are_those_of_noise() {
+    let (messages, [one, _]) = shake(&key(1), &key(2)).unwrap();
+    let all = [&messages.concat()[..], &one.sending.encrypt(1, b"", &mut [])].concat();
+    assert_eq!(
+        crate::Digest::of(&all).to_string(),
+        "e0ad895a0cd06d8d240a3c7291efce7335e3ff332e96872dfd6d6a28de25592a"
+    );
+}
+
+#[test]
+fn a_member_cannot_pass_for_another() {
+    let impostor = LinkKey { node: node(3), ..key(1) };
+    assert!(shake(&impostor, &key(2)).is_err());
+    assert!(shake(&key(2), &impostor).is_err());
+    let thief = LinkKey { credential: key(3).credential, public: key(3).public, ..impostor };
+    assert!(shake(&thief, &key(2)).is_err());
+    assert!(shake(&key(2), &thief).is_err());
+}
+
+#[test]
+fn an_initiation_is_for_one_cluster_pair_and_number() {
+    let random = &mut Random::predictable(1);
+    let (_, initiation) = Handshake::initiate(&key(1), node(2), 5, random);
+    let other = LinkKey::take((CLUSTER, node(2)), &mut file(8, 2)).unwrap();
+    for (key, from, number) in [(other, 1, 5), (key(3), 1, 5), (key(2), 3, 5), (key(2), 1, 6)] {
+        assert!(Handshake::accept(&key, node(from), number, &initiation, random).is_err());
+    }
+}
+
+#[test]
+fn a_damaged_message_does_not_spoil_a_handshake() {
+    let (one, two, random) = (key(1), key(2), &mut Random::predictable(1));
+    let damaged = |message: &[u8]| {
+        let flipped = (0..message.len()).step_by(7).map(|at| {
+            let mut message = message.to_vec();
+            message[at] ^= 1;
+            message
+        });
+        let resized = [0, 31, message.len() - 1, message.len() + 1, 2_000].map(|length| {
+            let mut message = message.to_vec();
+            message.resize(length, 0);
+            message
+        });
+        Vec::from_iter(flipped.chain(resized))
+    };
+    let (mut initiator, initiation) = Handshake::initiate(&one, node(2), 5, random);
+    for it in damaged(&initiation) {
+        assert!(Handshake::accept(&two, node(1), 5, &it, random).is_err());
+    }
+    let mut responder = Handshake::accept(&two, node(1), 5, &initiation, random).unwrap();
+    let response = responder.respond(&two, [2; 8]);
+    for it in damaged(&response) {
+        assert!(initiator.conclude(&one, [1; 8], &it).is_err() && !initiator.is_spoilt());
+    }
+    let (_, conclusion) = initiator.conclude(&one, [1; 8], &response).unwrap();
+    for it in damaged(&conclusion) {
+        assert!(responder.finish(&two, &it).is_err() && !responder.is_spoilt());
+    }
+    responder.finish(&two, &conclusion).unwrap();
+}
+
+#[test]
+fn a_file_is_checked_and_cleared() {
+    let (good, own) = (file(9, 1), (CLUSTER, node(1)));
+    assert_eq!(good.len(), LinkKey::FILE_BYTES);
+    let take = |own, mut file: Vec<u8>| {
+        let error = LinkKey::take(own, &mut file).err();
+        assert!(file.iter().all(|byte| *byte == 0));
+        error
+    };
+    assert_eq!(take(own, good.clone()), None);
+    for other in [(CLUSTER, node(2)), (ClusterId(8), node(1))] {
+        assert_eq!(take(other, good.clone()), Some(LinkKeyError::NotOurs));
+    }
+    for file in [vec![], good[1..].to_vec(), [&good[..], &[0]].concat()] {
+        assert_eq!(take(own, file), Some(LinkKeyError::Malformed));
+    }
+    for at in 0..good.len() {
+        let mut file = good.clone();
+        file[at] ^= 8;
+        assert!(take(own, file).is_some(), "byte {at}");
+    }
+}

@@ -1,0 +1,347 @@
+//! The sessions and handshakes with one node.
+//!
+//! Only the initiator repeats: its initiation until the response arrives, and its conclusion until a sealed
+//! frame does. A node begins a handshake when it has no session, when the session is old, and when its frames
+//! get no answer. A frame that is not authentic never makes it begin one, or end a session.
+
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId};
+use crypto::Handshake;
+use wire::FrameError;
+use wire::sealed::{PREFIX_BYTES, Parts, Purpose, TRAILER_BYTES};
+
+use super::own::Own;
+use super::session::Session;
+
+/// The one in use, the one before it, and one with another machine that has the peer's number.
+const SESSIONS_MAX: usize = 3;
+/// Frames ask for an answer after so much silence, and a handshake begins after as much again.
+const SILENCE_MAX: Duration = Duration::from_millis(250);
+/// A message of a handshake is repeated after this time, which doubles up to [`DOUBLINGS_MAX`] times …
+const REPEAT_AFTER: Duration = Duration::from_millis(20);
+const DOUBLINGS_MAX: u32 = 6;
+/// … but no later than after this time while there is something to send.
+const PRESS_AFTER: Duration = Duration::from_millis(100);
+/// Frames wait for a session during so many repeats. Later ones are lost, as if the peer were off.
+const PATIENT_REPEATS: u32 = 4;
+/// A handshake starts anew after this time, because the peer may have forgotten its part.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct Channel {
+    peer: NodeId,
+    /// The oldest first.
+    sessions: Vec<Session>,
+    /// The number of the one for sending.
+    current: Option<u32>,
+    initiating: Option<Initiating>,
+    responding: Option<Responding>,
+    /// The number of an initiation of the peer that has crossed one of this node.
+    overruled: Option<u32>,
+    silence: Silence,
+}
+
+#[derive(Debug)]
+struct Initiating {
+    number: u32,
+    /// While it waits for the response.
+    handshake: Option<Handshake>,
+    /// The initiation or the conclusion.
+    message: (Purpose, Vec<u8>),
+    began: Instant,
+    sent: Instant,
+    repeats: u32,
+}
+
+#[derive(Debug)]
+struct Responding {
+    number: u32,
+    handshake: Handshake,
+    response: Vec<u8>,
+}
+
+/// What was sent since the peer was last heard.
+#[derive(Clone, Copy, Debug)]
+enum Silence {
+    Nothing,
+    TrafficSince(Instant),
+    QuestionsSince(Instant),
+}
+
+/// What a frame has turned out to be.
+pub(super) enum Received {
+    /// Sealed, and decrypted now.
+    Sealed,
+    /// A step of a handshake that proves that the peer is there.
+    Proof,
+    /// A step that anybody could have replayed.
+    Hearsay,
+}
+
+impl Channel {
+    pub(super) fn new(peer: NodeId) -> Channel {
+        let (sessions, current, initiating, responding, overruled) = Default::default();
+        let silence = Silence::Nothing;
+        Channel { peer, sessions, current, initiating, responding, overruled, silence }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.current.is_some()
+    }
+
+    /// Whether a session is about to exist, for which frames should wait.
+    pub(super) fn is_opening(&self) -> bool {
+        !self.is_open() && self.initiating.as_ref().is_some_and(|it| it.repeats < PATIENT_REPEATS)
+    }
+
+    /// Begins a handshake, unless there is a session or one is under way.
+    pub(super) fn connect(&mut self, own: &mut Own, now: Instant) {
+        if !self.is_open() && self.initiating.is_none() {
+            self.initiate(0, own, now);
+        }
+    }
+
+    /// The peer is of no interest any more.
+    pub(super) fn give_up(&mut self) {
+        self.initiating = None;
+    }
+
+    fn initiate(&mut self, repeats: u32, own: &mut Own, now: Instant) {
+        let number = own.random.number() as u32;
+        let (handshake, message) =
+            Handshake::initiate(&own.key, self.peer, number, &mut own.random);
+        own.send(self.peer, Purpose::Initiation, number, &message);
+        let (handshake, message) = (Some(handshake), (Purpose::Initiation, message));
+        self.initiating =
+            Some(Initiating { number, handshake, message, began: now, sent: now, repeats });
+    }
+
+    fn repeat(&mut self, own: &mut Own, now: Instant) {
+        let Some(it) = &mut self.initiating else { return };
+        (it.sent, it.repeats) = (now, DOUBLINGS_MAX.min(it.repeats + 1));
+        if now.since(it.began) < HANDSHAKE_MAX {
+            return own.send(self.peer, it.message.0, it.number, &it.message.1);
+        }
+        let repeats = it.repeats;
+        self.initiate(repeats, own, now);
+    }
+
+    /// An initiation beside a session is only repeated with traffic, so a peer that is off costs no timer.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let it = self.initiating.as_ref().filter(|it| !self.is_open() || it.handshake.is_none())?;
+        Some(it.sent + REPEAT_AFTER.times(1 << it.repeats))
+    }
+
+    pub(super) fn handle_timeout(&mut self, own: &mut Own, now: Instant) {
+        if self.poll_timeout().is_some_and(|due| due <= now) {
+            self.repeat(own, now);
+        }
+    }
+
+    /// There is a frame to send. Returns whether a handshake was advanced for it.
+    #[inline]
+    pub(super) fn note_traffic(&mut self, own: &mut Own, now: Instant) -> bool {
+        self.silence = match self.silence {
+            Silence::Nothing => Silence::TrafficSince(now),
+            Silence::TrafficSince(at) if now.since(at) > SILENCE_MAX => {
+                Silence::QuestionsSince(now)
+            }
+            silence => silence,
+        };
+        let is_lost =
+            matches!(self.silence, Silence::QuestionsSince(at) if now.since(at) > SILENCE_MAX);
+        let is_fine = !is_lost && self.session(self.current).is_some_and(|it| !it.is_old(now));
+        match &self.initiating {
+            _ if is_fine => return false,
+            Some(it) if now.since(it.sent) < PRESS_AFTER => return false,
+            Some(_) => self.repeat(own, now),
+            None => self.initiate(0, own, now),
+        }
+        true
+    }
+
+    fn session(&mut self, number: Option<u32>) -> Option<&mut Session> {
+        self.sessions.iter_mut().find(|it| Some(it.number) == number)
+    }
+
+    /// Seals an envelope that has room for the trailer.
+    ///
+    /// # Panics
+    /// Unless the channel is open.
+    pub(super) fn seal(&mut self, own: &Own, frame: &mut [u8]) {
+        let asks = matches!(self.silence, Silence::QuestionsSince(_));
+        let prefix = own.prefix(self.peer, if asks { Purpose::Question } else { Purpose::Traffic });
+        wire::sealed::stow(frame);
+        self.session(self.current).expect("the channel is open").seal(prefix, frame);
+    }
+
+    /// Sends a sealed frame without an envelope.
+    fn confirm(&mut self, number: u32, own: &mut Own) {
+        let (peer, mut frame) = (self.peer, alloc::vec![0; PREFIX_BYTES + TRAILER_BYTES]);
+        if let Some(session) = self.session(Some(number)) {
+            session.seal(own.prefix(peer, Purpose::Traffic), &mut frame);
+            own.queue(peer, frame);
+        }
+    }
+
+    /// Handles a frame that claims to be from the peer.
+    pub(super) fn handle(
+        &mut self,
+        frame: Parts<'_>,
+        own: &mut Own,
+        now: Instant,
+    ) -> Result<Received, FrameError> {
+        let (purpose, number) = (frame.purpose, frame.number);
+        match purpose {
+            Purpose::Traffic | Purpose::Question => {
+                self.session(Some(number)).ok_or(FrameError::Session)?.open(frame)?;
+                self.note_heard(number, now);
+                if purpose == Purpose::Question && !own.has_frame_for(self.peer) {
+                    self.confirm(number, own);
+                }
+                Ok(Received::Sealed)
+            }
+            Purpose::Initiation => self.take_initiation(number, frame.body, own, now),
+            Purpose::Response => self.take_response(number, frame.body, own, now),
+            Purpose::Conclusion => self.take_conclusion(number, frame.body, own, now),
+        }
+    }
+
+    /// Answers go to the start of the peer that was heard last, as on a switch, in its newest session.
+    #[inline]
+    fn note_heard(&mut self, number: u32, now: Instant) {
+        self.silence = Silence::Nothing;
+        if self.current == Some(number) && self.initiating.is_none() {
+            return;
+        }
+        let Some(heard) = self.session(Some(number)) else { return };
+        heard.is_confirmed = true;
+        let life = heard.life;
+        let is_usable = |it: &&Session| it.life == life && it.is_confirmed;
+        let Some(newest) = self.sessions.iter().rfind(is_usable) else { return };
+        self.current = Some(newest.number);
+        let is_needless = |it: &Initiating| it.handshake.is_some() && !newest.is_old(now);
+        self.initiating.take_if(|it| it.number == number || is_needless(it));
+    }
+
+    #[inline(never)]
+    fn take_initiation(
+        &mut self,
+        number: u32,
+        message: &[u8],
+        own: &mut Own,
+        now: Instant,
+    ) -> Result<Received, FrameError> {
+        let mut handshake =
+            Handshake::accept(&own.key, self.peer, number, message, &mut own.random)
+                .map_err(|_| FrameError::Forged)?;
+        if let Some(it) = self.responding.as_ref().filter(|it| it.number == number) {
+            own.send(self.peer, Purpose::Response, number, &it.response);
+            return Ok(Received::Hearsay);
+        }
+        if self.session(Some(number)).is_some() {
+            return Ok(Received::Hearsay);
+        }
+        if let Some(it) = self.initiating.as_mut().filter(|it| it.handshake.is_some()) {
+            // Of two initiations that cross, that of the lower node number goes on. It may have been lost.
+            (it.sent, it.repeats) = (now, 0);
+            if own.id < self.peer {
+                self.overruled = Some(number);
+                own.send(self.peer, it.message.0, it.number, &it.message.1);
+            }
+        }
+        if self.overruled != Some(number) {
+            own.spend(now)?;
+            let response = handshake.respond(&own.key, own.life.to_bytes());
+            own.send(self.peer, Purpose::Response, number, &response);
+            self.responding = Some(Responding { number, handshake, response });
+        }
+        Ok(Received::Hearsay)
+    }
+
+    #[inline(never)]
+    fn take_response(
+        &mut self,
+        number: u32,
+        message: &[u8],
+        own: &mut Own,
+        now: Instant,
+    ) -> Result<Received, FrameError> {
+        let awaited = self.initiating.as_mut().filter(|it| it.number == number);
+        let Some(handshake) = awaited.and_then(|it| it.handshake.as_mut()) else {
+            self.session(Some(number)).ok_or(FrameError::Session)?.check_repeat(message)?;
+            return Ok(Received::Hearsay);
+        };
+        if handshake.is_spoilt() {
+            return Err(FrameError::Forged);
+        }
+        own.spend(now)?;
+        let concluded = handshake.conclude(&own.key, own.life.to_bytes(), message);
+        let (keys, conclusion) = concluded.map_err(|_| FrameError::Forged)?;
+        own.send(self.peer, Purpose::Conclusion, number, &conclusion);
+        self.add(Session::new(number, keys, message, now));
+        let message = (Purpose::Conclusion, conclusion);
+        self.initiating = Some(Initiating {
+            number,
+            handshake: None,
+            message,
+            began: now,
+            sent: now,
+            repeats: 0,
+        });
+        Ok(Received::Proof)
+    }
+
+    #[inline(never)]
+    fn take_conclusion(
+        &mut self,
+        number: u32,
+        message: &[u8],
+        own: &mut Own,
+        now: Instant,
+    ) -> Result<Received, FrameError> {
+        let Some(it) = self.responding.as_mut().filter(|it| it.number == number) else {
+            // The confirmation may have been lost.
+            self.session(Some(number)).ok_or(FrameError::Session)?.check_repeat(message)?;
+            self.confirm(number, own);
+            return Ok(Received::Hearsay);
+        };
+        own.spend(now)?;
+        let keys = it.handshake.finish(&own.key, message);
+        self.responding.take_if(|it| keys.is_ok() || it.handshake.is_spoilt());
+        self.add(Session::new(number, keys.map_err(|_| FrameError::Forged)?, message, now));
+        self.note_heard(number, now);
+        self.confirm(number, own);
+        Ok(Received::Proof)
+    }
+
+    /// The sessions of earlier starts go first, then the oldest one that is not in use.
+    fn add(&mut self, session: Session) {
+        self.keep_sessions(|it| it.number != session.number && it.life.epoch >= session.life.epoch);
+        if self.sessions.len() == SESSIONS_MAX {
+            self.sessions.remove(usize::from(self.current == Some(self.sessions[0].number)));
+        }
+        self.sessions.reserve_exact(1);
+        self.sessions.push(session);
+    }
+
+    fn keep_sessions(&mut self, is_kept: impl FnMut(&mut Session) -> bool) {
+        self.sessions.retain_mut(is_kept);
+        self.current = self.session(self.current).map(|it| it.number);
+    }
+
+    /// This start of the peer has spoken in clear. If it is a later one, it may have no key or be of an older
+    /// version. Returns whether that has closed the channel.
+    pub(super) fn note_clear(&mut self, epoch: u32) -> bool {
+        let was_open = self.is_open();
+        self.keep_sessions(|it| it.life.epoch >= epoch);
+        was_open && !self.is_open()
+    }
+
+    /// Stops using what another copy of this machine may have used.
+    pub(super) fn renew(&mut self, own: &mut Own, now: Instant) {
+        (self.initiating, self.responding) = (None, None);
+        self.keep_sessions(|it| it.skip(own.random.number() as u64, now));
+    }
+}

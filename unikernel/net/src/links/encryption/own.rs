@@ -1,0 +1,62 @@
+//! What all channels of a node share.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::{ClusterId, Duration, Instant, NodeId};
+use crypto::{LinkKey, Random};
+use wire::FrameError;
+use wire::sealed::{PREFIX_BYTES, Purpose};
+
+use super::CHANNELS_MAX;
+use crate::links::Life;
+
+/// Steps of handshakes that received frames may cause: one in this time, after a burst that connects the
+/// largest cluster. Each takes up to 2 ms on an emulated processor.
+const STEP_EVERY: Duration = Duration::from_millis(10);
+const STEPS_MAX: usize = 2 * CHANNELS_MAX;
+
+#[derive(Debug)]
+pub(super) struct Own {
+    pub(super) cluster: ClusterId,
+    pub(super) id: NodeId,
+    pub(super) life: Life,
+    pub(super) key: LinkKey,
+    pub(super) random: Random,
+    /// Frames without an envelope, and their destinations.
+    pub(super) frames: VecDeque<(NodeId, Vec<u8>)>,
+    /// When the allowance of steps will be full again.
+    pub(super) rested_at: Instant,
+}
+
+impl Own {
+    pub(super) fn prefix(&self, to: NodeId, purpose: Purpose) -> [u8; PREFIX_BYTES] {
+        purpose.prefix(self.cluster, self.id, to)
+    }
+
+    /// Queues a message of a handshake.
+    pub(super) fn send(&mut self, to: NodeId, purpose: Purpose, number: u32, message: &[u8]) {
+        self.queue(to, [&self.prefix(to, purpose), message, &number.to_le_bytes()].concat());
+    }
+
+    /// Queues a frame. If there are too many, it is lost.
+    pub(super) fn queue(&mut self, to: NodeId, frame: Vec<u8>) {
+        if self.frames.len() < STEPS_MAX {
+            self.frames.push_back((to, frame));
+        }
+    }
+
+    pub(super) fn has_frame_for(&self, peer: NodeId) -> bool {
+        self.frames.iter().any(|(to, _)| *to == peer)
+    }
+
+    /// Takes a step from the allowance.
+    pub(super) fn spend(&mut self, now: Instant) -> Result<(), FrameError> {
+        let rested_at = self.rested_at.max(now) + STEP_EVERY;
+        if rested_at > now + STEP_EVERY.times(STEPS_MAX as u64) {
+            return Err(FrameError::Throttled);
+        }
+        self.rested_at = rested_at;
+        Ok(())
+    }
+}
