@@ -199,6 +199,170 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Object"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/security:
+    get:
+      summary: The lock, the authority and the audit trail
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Security"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/lock:
+    put:
+      summary: Requires TLS and a user
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Lets in everybody as the user default
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/clients:
+    get:
+      summary: The recent clients of this node that a lock would keep out
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ExposedClient"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/ca:
+    get:
+      summary: The certificates that clients trust, in PEM
+      responses:
+        "200":
+          description: OK
+          content:
+            application/octet-stream: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/rotation:
+    put:
+      summary: Lets a new authority issue the certificates
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Retires the previous authority
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/audit:
+    get:
+      summary: The latest records of the audit trail
+      parameters:
+        - {name: after, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/AuditRecord"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/refusals:
+    get:
+      summary: The latest requests that this node has refused
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Refusal"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/users:
+    get:
+      summary: All users
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/User"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/users/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The rules of a user, without its credentials
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/User"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces a user; with If-None-Match, only creates it
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/Rules"}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Applies further rules, as ACL SETUSER
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/Rules"}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a user, and ends its connections
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/secrets:
+    get:
+      summary: The names and sizes of all secrets
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Secret"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/secrets/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Creates or replaces a secret
+      requestBody:
+        required: true
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a secret
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/certificates:
+    get:
+      summary: The owner's certificates
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Certificate"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/certificates/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Creates or replaces a certificate, from its chain and its P-256 key in PEM
+      requestBody:
+        required: true
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a certificate
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -1015,8 +1179,9 @@ components:
       type: http
       scheme: bearer
       description: >-
-        The cluster's token. Changes by browsers and the shell always need it. With `coterie.http=token`, so
-        does everything but `/` and the health pages.
+        The cluster's token, or the password of a user. Changes by browsers, the shell and all about security
+        need one. In a locked cluster, and with `coterie.http=token`, so does everything but `/` and the health
+        pages. The certificate of a user can take its place.
 
   requestBodies:
     Settings:
@@ -1028,8 +1193,8 @@ components:
   responses:
     Error:
       description: >-
-        One sentence. 401 means a missing or wrong token, and 403 a request from a foreign page; docs/http.md
-        lists the other statuses.
+        One sentence. 401 means a missing or wrong token, and 403 a missing permission, a locked cluster
+        without TLS, or a request from a foreign page; docs/http.md lists the other statuses.
       content:
         text/plain: {schema: {type: string}}
     Object:
@@ -1040,6 +1205,10 @@ components:
       description: OK
       content:
         application/json: {schema: {$ref: "#/components/schemas/Machine"}}
+    SecurityChange:
+      description: The change is committed, and applied by all nodes but `unconfirmed_nodes`.
+      content:
+        application/json: {schema: {$ref: "#/components/schemas/SecurityChange"}}
     MeshChange:
       description: The change is committed.
       content:
@@ -1075,6 +1244,8 @@ components:
         http: {type: string, enum: [open, token]}
         is_routed: {type: boolean}
         may_write: {type: boolean}
+        user: {type: string}
+        is_locked: {type: boolean}
         has_token: {type: boolean}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeUrl"}}
     Machine:
@@ -1172,6 +1343,7 @@ components:
         persisted_index: {type: integer}
         reads: {type: string, enum: [index, lease]}
         links: {type: string, enum: [encrypted, mixed, clear]}
+        clients: {type: string, enum: [locked, open]}
         damage: {type: string, nullable: true}
         same_number: {type: string, nullable: true}
         snapshot: {type: string, nullable: true}
@@ -1784,3 +1956,70 @@ components:
         connections: {type: integer, nullable: true}
         replicas: {type: array, items: {type: object}}
         images: {type: array, items: {type: object}}
+    Security:
+      type: object
+      properties:
+        is_locked: {type: boolean}
+        has_key: {type: boolean}
+        is_rotating: {type: boolean}
+        users: {type: integer}
+        secrets: {type: integer}
+        certificates: {type: integer}
+        audit_records: {type: integer}
+        audit_hash: {type: string}
+        anchored_record: {type: integer, nullable: true}
+        anchor_position: {type: integer, nullable: true}
+    SecurityChange:
+      type: object
+      properties:
+        result: {type: string}
+        unconfirmed_nodes: {type: string, nullable: true}
+    ExposedClient:
+      type: object
+      properties:
+        protocol: {type: string}
+        address: {type: string, nullable: true}
+        user: {type: string}
+        has_tls: {type: boolean}
+        seconds_ago: {type: integer}
+    AuditRecord:
+      type: object
+      properties:
+        number: {type: integer}
+        unix_ms: {type: integer}
+        actor: {type: string}
+        text: {type: string}
+        hash: {type: string}
+    Refusal:
+      type: object
+      properties:
+        seconds_ago: {type: integer}
+        count: {type: integer}
+        address: {type: string, nullable: true}
+        user: {type: string, nullable: true}
+        reason: {type: string}
+        permission: {type: string, nullable: true}
+    User:
+      type: object
+      properties:
+        name: {type: string}
+        is_enabled: {type: boolean}
+        passwords: {type: integer}
+        certificates: {type: integer}
+        rules: {type: string}
+    Rules:
+      type: object
+      properties:
+        rules: {type: string}
+    Secret:
+      type: object
+      properties:
+        name: {type: string}
+        bytes: {type: integer}
+    Certificate:
+      type: object
+      properties:
+        name: {type: string}
+        hosts: {type: string}
+        expires_unix_seconds: {type: integer}
+        days_left: {type: integer}

@@ -39,6 +39,15 @@ impl Applying {
 }
 
 impl RaftNode {
+    /// Tells a member that has just started of an entry that it has applied before. If its log has that, it
+    /// applies it again without waiting for a leader.
+    pub fn recall_committed(&mut self, index: LogIndex, term: base::Term) {
+        if index > self.commit && self.log.term_at(index) == Some(term) {
+            self.commit = index;
+            self.settle_membership();
+        }
+    }
+
     /// Advances the commit index of a leader to what a majority has stored. The leader counts its own log as
     /// far as it is durable, and it only counts entries of its own term (figure 8; pitfall 23).
     pub(crate) fn advance_commit(&mut self) {

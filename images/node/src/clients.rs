@@ -1,7 +1,9 @@
 //! Clients over TCP, on both NICs: Redis clients on one TCP port, HTTP and gRPC clients on another.
 
 mod admission;
+mod encryption;
 mod events;
+mod exposure;
 mod grpc;
 mod http;
 mod pages;
@@ -51,6 +53,10 @@ pub(crate) struct Clients {
     /// News for services about their connections.
     stream_news: Vec<(ConnectionKey, &'static Definition, StreamNews)>,
     pages: Pages,
+    encryption: encryption::Encryption,
+    exposure: exposure::Exposure,
+    /// Whether Redis and HTTP clients have to wait.
+    is_held: bool,
     /// Connections between services.
     local: LocalStreams,
     budget: ConnectionBudget,
@@ -80,7 +86,7 @@ impl Clients {
     /// Creates listening network stacks on the node's NICs.
     pub(crate) fn new(
         settings: &Settings,
-        hardware: &Hardware,
+        hardware: &mut Hardware,
         memory: &MemoryPlan,
         seed: u64,
         now: Instant,
@@ -123,7 +129,14 @@ impl Clients {
                 stack(outside_mac(settings.id), own, hardware.outside_mtu, !seed),
             ));
         }
+        let issuer = hardware
+            .link_key
+            .as_ref()
+            .map(|it| security::Issuer::new(it.sealing.clone(), hardware.random.fork()));
         let mut clients = Clients {
+            encryption: encryption::Encryption::new(issuer, settings.wall_ms),
+            exposure: exposure::Exposure::default(),
+            is_held: false,
             stacks,
             is_routed: settings.network.is_some(),
             listeners: Vec::new(),
@@ -140,6 +153,8 @@ impl Clients {
             last_id: ClientId(0),
             is_draining: false,
         };
+        clients.set_hosts(settings.own_hosts());
+        clients.limit_sessions(memory.session_bytes_max(0));
         SERVICES.iter().for_each(|service| clients.listen(service, &[]));
         clients
     }
@@ -182,7 +197,7 @@ impl Clients {
     pub(crate) fn are_idle(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))
             && !self.local.has_news()
-            && self.pages.poll_timeout().is_none_or(|at| now < at)
+            && self.own_timeout().is_none_or(|at| now < at)
     }
 
     /// When [`Clients::work`] is due next, considering only NICs for which `is_open` holds.
@@ -192,7 +207,18 @@ impl Clients {
         now: Instant,
     ) -> Option<Instant> {
         let open = self.stacks.iter().filter(|(nic, _)| is_open(nic));
-        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.pages.poll_timeout()).min()
+        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.own_timeout()).min()
+    }
+
+    #[inline]
+    fn own_timeout(&self) -> Option<Instant> {
+        Instant::earliest([self.pages.poll_timeout(), self.encryption.poll_timeout()])
+    }
+
+    /// Sets whether Redis and HTTP clients have to wait.
+    pub(crate) fn hold(&mut self, is_held: bool) {
+        self.is_held = is_held;
+        self.touched.extend(self.keys.values());
     }
 
     /// Sets the other nodes of the cluster, so that their MAC addresses need not be resolved.
@@ -231,6 +257,7 @@ impl Clients {
             http_streams: self.pages.watchers.len(),
             http_answered: self.pages.answered,
             http_refused: self.pages.refused,
+            tls: self.encryption.counts,
             stacks: [Nic::Cluster, Nic::Outside].map(|nic| (nic, counters(nic))),
         }
     }
@@ -259,9 +286,26 @@ impl Clients {
         if self.pages.review_at.take_if(|at| *at <= now).is_some() {
             self.end_silent_clients(now);
         }
+        if self.session_bytes() > 0 || self.encryption.poll_timeout().is_some() {
+            self.review_sessions(now);
+        }
         let mut has_commands = false;
         for socket in core::mem::take(&mut self.touched) {
-            let Some(stack) = stack_mut(&mut self.stacks, socket.0) else { continue };
+            if self.is_held
+                && !matches!(self.connections.get(&socket), Some(Client::Service { .. }))
+            {
+                continue;
+            }
+            let Some(mut stack) = stack_mut(&mut self.stacks, socket.0) else { continue };
+            let need = stack.prepare(socket.1);
+            if need != host::Need::Nothing {
+                let is_ready = self.meet_need(socket, need, kv, now) == Some(true);
+                stack = stack_mut(&mut self.stacks, socket.0).expect("it was there before");
+                if !is_ready {
+                    stack.dismiss_news(socket.1);
+                    continue;
+                }
+            }
             match self.connections.get_mut(&socket) {
                 Some(Client::Resp(_, connection)) if self.is_draining => {
                     redis::drain(stack, socket.1, connection, kv, now);

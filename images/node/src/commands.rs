@@ -3,6 +3,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use acl::{Area, Caller, Denied};
 use base::limits::FLOWS_LISTED;
 use bytes::Bytes;
 use kv::Reply;
@@ -10,7 +11,7 @@ use service::{Definition, Request, Response, ShellCommand, parse};
 use shell::{Command, CommandTable, Report};
 
 use crate::reports::memory;
-use crate::services::SERVICES;
+use crate::services::{Admitted, SERVICES};
 use crate::traffic::views::FlowOrder;
 use crate::view::View;
 use crate::{reports, traffic};
@@ -136,7 +137,9 @@ pub(crate) enum Outcome {
     /// A report, which is available immediately.
     Report(Report),
     /// A request to a service, whose response is shown.
-    Request(&'static Definition, Request),
+    Request(Admitted),
+    /// The user may not give it.
+    Denied(Denied),
     /// Limit the rate of a traffic class in Mbit/s, or remove the limit.
     Shape(u8, Option<u64>),
     /// Restart the node.
@@ -158,18 +161,43 @@ pub(crate) fn operation(id: CommandId) -> Option<String> {
     Some(alloc::format!("shell {}", path.split(' ').next()?))
 }
 
+impl CommandId {
+    fn permission(self) -> acl::Permission {
+        match self {
+            CommandId::Service { service, row } => row.needs.within(service.area),
+            CommandId::NetioShape | CommandId::Reboot | CommandId::PowerOff => {
+                Area::Members.change()
+            }
+            CommandId::Net
+            | CommandId::Netio(_)
+            | CommandId::Disk
+            | CommandId::Log
+            | CommandId::Memory => Area::Members.read(),
+        }
+    }
+}
+
 /// Executes a command.
-pub(crate) fn execute(id: CommandId, arguments: Vec<Vec<u8>>, view: &View<'_>) -> Outcome {
+pub(crate) fn execute(
+    id: CommandId,
+    arguments: Vec<Vec<u8>>,
+    caller: Caller,
+    view: &View<'_>,
+) -> Outcome {
+    if let Err(denied) = caller.check(&id.permission()) {
+        return Outcome::Denied(denied);
+    }
     match (id, arguments.as_slice()) {
         (CommandId::Service { service, row }, _) if row.accepts(arguments.len()) => {
             let arguments = arguments.into_iter().map(Bytes::from).collect();
-            Outcome::Request(service, Request { command: row.command, arguments })
+            let request = Request { command: row.command, arguments, caller };
+            Outcome::Request(Admitted { service, request, is_change: id.permission().is_change })
         }
         (CommandId::Log, [count]) => match parse(count) {
-            Some(count) => listing(reports::log(view.log, count)),
+            Some(count) => listing(reports::log(view.log, &caller, count)),
             None => Outcome::Usage,
         },
-        (CommandId::Log, []) => listing(reports::log(view.log, LOG_LINES)),
+        (CommandId::Log, []) => listing(reports::log(view.log, &caller, LOG_LINES)),
         (CommandId::NetioShape, [class, rate]) => match (parse(class), rate.as_slice()) {
             (Some(class), b"off") => Outcome::Shape(class, None),
             (Some(class), rate) => match parse(rate) {

@@ -120,6 +120,8 @@ impl Hardware {
                 resolvers: &settings.resolvers,
                 wall_ms: settings.wall_ms,
                 identity: identity.take_if(|_| service.signs),
+                sealing: self.link_key.as_ref().map(|key| &key.sealing),
+                starts_locked: settings.starts_locked(),
                 volumes: &self.volumes,
                 may_format: settings.may_format,
                 blocks: &self.blocks,

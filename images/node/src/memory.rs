@@ -45,6 +45,8 @@ const LARGE_MIN: usize = 28;
 const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
 /// … up to this multiple, which bounds the time of a search.
 const TRACE_SCALE_MAX: usize = 8;
+/// TLS may always take this much, which comes out of the node's own share if the mesh has all that it may.
+const SESSIONS_MIN_BYTES: usize = 384 * KIB;
 /// The hash table takes one Nth of the store's share.
 const TABLE_PART: usize = 45;
 
@@ -155,6 +157,13 @@ impl MemoryPlan {
     pub(crate) fn key_table_bytes_max(&self) -> usize {
         let signers = SERVICES.iter().filter(|service| service.signs);
         signers.map(|service| self.own_bytes(service) - 2 * limits::BFT_BATCH_MAX_BYTES).sum()
+    }
+
+    /// The memory for TLS, if services have borrowed so much from the same budget.
+    pub(crate) fn session_bytes_max(&self, lent: usize) -> usize {
+        self.clients
+            .saturating_sub(limits::KV_CLIENT_MEMORY_KEPT_BYTES + lent)
+            .max(SESSIONS_MIN_BYTES)
     }
 
     pub(crate) fn sizes(&self) -> MemorySizes {

@@ -195,6 +195,8 @@ fn clients(page: &mut Page, view: &View<'_>) {
     page.counter("coterie_http_requests_total", "HTTP requests answered.", counts.http_answered);
     let help = "HTTP requests rejected.";
     page.counter("coterie_http_requests_refused_total", help, counts.http_refused);
+    page.metric("coterie_tls_handshakes_total", "counter", "Handshakes of TLS, by result.")
+        .by("result", [("established", counts.tls.established), ("failed", counts.tls.failed)]);
     page.metric("coterie_tcp_accepted_total", "counter", "Connections accepted, by card.");
     for (nic, counters) in counts.stacks {
         let label = match nic {

@@ -36,6 +36,7 @@ mod connections;
 mod console;
 mod dispatch;
 mod executing;
+mod guarding;
 mod health;
 mod held;
 mod iteration;
@@ -69,6 +70,9 @@ const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on whi
     and this machine's is not known to: say coterie.reads=index, or coterie.clock=continuous if this \
     hypervisor never stops a guest's clock";
 
+const NO_KEY: &str = "a locked cluster needs a link key: 'coterie export' writes one into the user data. \
+    To trust the whole network instead, set coterie.secure=no";
+
 const FOR_TESTS: &str =
     "THIS IMAGE IS FOR TESTS: its shell makes the node lie ('bft adversary'). Do not use it.";
 
@@ -96,6 +100,7 @@ pub struct Node {
     /// Pending requests to the services.
     waiting: Waiting,
     held: Held,
+    guard: guarding::Guard,
     clients: Clients,
     traffic: Traffic,
     /// Only on a routed network.
@@ -141,6 +146,9 @@ impl Node {
     ) -> Result<Node, Stop> {
         if raft.lease_reads && !(hardware.has_continuous_clock || settings.has_continuous_clock) {
             return Err(Stop::Settings(CLOCK_MAY_STOP.into()));
+        }
+        if settings.is_secure && hardware.link_key.is_none() {
+            return Err(Stop::Settings(NO_KEY.into()));
         }
         let key_tables = hardware.identity.as_ref().map_or(0, Identity::table_bytes);
         let memory = MemoryPlan::with_key_tables(hardware.memory_bytes, key_tables)
@@ -191,7 +199,7 @@ impl Node {
                 kv::machine::supported_settings(VERSION, data, snapshot)
             },
             new_validator: || Box::new(Validator::default()),
-            secrets: hardware.link_key.take().map(|key| net::links::Secrets {
+            secrets: hardware.link_key.clone().map(|key| net::links::Secrets {
                 key,
                 random: hardware.random.fork(),
                 accepts_clear: settings.accepts_clear_links,
@@ -205,7 +213,7 @@ impl Node {
         if cfg!(feature = "adversary") {
             log::warn!(logger: log.at(now), target: "adversary", "{FOR_TESTS}");
         }
-        let clients = Clients::new(&settings, &hardware, &memory, prng.next_u64(), now);
+        let clients = Clients::new(&settings, &mut hardware, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
         let mut traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
         let routed = network::Routed::new(
@@ -234,6 +242,7 @@ impl Node {
             slices: VecDeque::new(),
             waiting: Waiting::default(),
             held: Held::default(),
+            guard: guarding::Guard::default(),
             clients,
             traffic,
             routed: routed.map(Box::new),
@@ -363,6 +372,7 @@ impl Node {
             self.services.poll_timeout(),
             self.waiting.poll_timeout(),
             self.held.poll_timeout(),
+            self.guard.hold_until,
             self.monitor.poll_timeout(),
             self.timekeeper.poll_timeout(),
             self.probe.get().poll_timeout(),

@@ -93,6 +93,7 @@ impl Replay {
         check_version(self.machine.settings())?;
         self.services.restore(restored.states)?;
         self.machine.set_ceiling(self.services.store_bytes_max());
+        self.machine.set_policy(self.services.security().policy.clone());
         Ok(restored.applied)
     }
 

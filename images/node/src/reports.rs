@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod memory;
 
+use acl::Caller;
 use base::{Duration, Instant};
 use net::links::Links;
 use pool::Pool;
@@ -70,10 +71,16 @@ pub(crate) fn disk(store: &Store) -> Record {
         .with("repaired", status.repaired)
 }
 
+/// Whether a user may see what a part of the node has logged.
+fn may_read(caller: &Caller, part: &str) -> bool {
+    let service = crate::services::SERVICES.iter().find(|it| it.name == part);
+    service.is_none_or(|it| caller.check(&it.area.read()).is_ok())
+}
+
 /// `log`: the last `count` lines of the node's log.
-pub(crate) fn log(log: &LogBuffer, count: usize) -> Listing {
-    let skipped = log.lines().count().saturating_sub(count);
-    Listing::of(log.lines().skip(skipped))
+pub(crate) fn log(log: &LogBuffer, caller: &Caller, count: usize) -> Listing {
+    let lines = || log.lines().filter(|line| may_read(caller, &line.service));
+    Listing::of(lines().skip(lines().count().saturating_sub(count)))
         .column("at_ms", |line| line.at.as_millis())
         .column("level", |line| Value::text(line.level_name()))
         .column("service", |line| Value::text(&line.service))
@@ -82,15 +89,17 @@ pub(crate) fn log(log: &LogBuffer, count: usize) -> Listing {
 }
 
 /// `/v1/log`: the last `count` of the lines with a number above `after`.
-pub(crate) fn numbered_log(log: &LogBuffer, after: u64, count: usize) -> Listing {
-    let skipped = log.lines().count().saturating_sub(count);
-    Listing::of(log.numbered_lines().skip(skipped).filter(|(number, _)| *number > after))
-        .column("number", |(number, _)| *number)
-        .column("at_ms", |(_, line)| line.at.as_millis())
-        .column("level", |(_, line)| Value::text(line.level_name()))
-        .column("service", |(_, line)| Value::text(&line.service))
-        .column("text", |(_, line)| Value::text(&line.text))
-        .build()
+pub(crate) fn numbered_log(log: &LogBuffer, caller: &Caller, after: u64, count: usize) -> Listing {
+    let lines = || log.numbered_lines().filter(|(_, line)| may_read(caller, &line.service));
+    Listing::of(
+        lines().skip(lines().count().saturating_sub(count)).filter(|(number, _)| *number > after),
+    )
+    .column("number", |(number, _)| *number)
+    .column("at_ms", |(_, line)| line.at.as_millis())
+    .column("level", |(_, line)| Value::text(line.level_name()))
+    .column("service", |(_, line)| Value::text(&line.service))
+    .column("text", |(_, line)| Value::text(&line.text))
+    .build()
 }
 
 /// How far a clock is from another, such as `400 days ahead` or `25 s behind`.

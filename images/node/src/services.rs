@@ -23,11 +23,24 @@ pub(crate) const SERVICES: &[&Definition] = &[
     &mesh_service::DEFINITION,
     &containers_service::DEFINITION,
     &machine_service::DEFINITION,
+    &security_service::DEFINITION,
     #[cfg(any(test, feature = "example"))]
     &visits::DEFINITION,
     #[cfg(any(test, feature = "example"))]
     &echo::DEFINITION,
 ];
+
+/// A request whose user has its permission.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    pub(crate) service: &'static Definition,
+    pub(crate) request: service::Request,
+    /// Whether it may change something.
+    pub(crate) is_change: bool,
+}
+
+/// The service that is told of refused requests.
+pub(crate) const GUARDIAN: wire::ServiceId = security_service::DEFINITION.messages;
 
 /// The version of the cluster that this image supports: the newest one that introduced a format, a message or
 /// a state machine.

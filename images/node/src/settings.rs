@@ -81,6 +81,8 @@ pub struct Settings {
     pub zone: Option<Name>,
     /// Its resources and labels.
     pub offer: Offer,
+    /// Whether a cluster that this node founds is locked from the start.
+    pub is_secure: bool,
     /// Who may use its HTTP interface.
     pub access: Access,
 }
@@ -183,6 +185,18 @@ impl Settings {
             Beginning::Founds(founders) => founders.clone(),
             Beginning::Joins(_) => Vec::new(),
         }
+    }
+
+    pub(crate) fn starts_locked(&self) -> bool {
+        self.is_secure && matches!(self.beginning, Beginning::Founds(_))
+    }
+
+    /// The host names and addresses that the settings give this node.
+    pub(crate) fn own_hosts(&self) -> Vec<String> {
+        let url = self.access.urls.of(self.id);
+        let of_url = url.split(['/', ':']).nth(3).filter(|_| self.access.urls != Urls::default());
+        let own = self.network.iter().flat_map(|it| &it.hosts).filter(|(id, _)| *id == self.id);
+        own.map(|(_, host)| alloc::format!("{host}")).chain(of_url.map(String::from)).collect()
     }
 
     /// The configuration of Raft.

@@ -73,7 +73,13 @@ mod tests {
             shortages.report("test", "a", format!("full at {second}").into(), &mut log, at(second));
         }
         shortages.report("test", "b", "full too".into(), &mut log, at(101));
-        let lines = shell::Report::Listing(crate::reports::numbered_log(&log, 0, 200)).to_json();
+        let lines = shell::Report::Listing(crate::reports::numbered_log(
+            &log,
+            &acl::Caller::SYSTEM,
+            0,
+            200,
+        ))
+        .to_json();
         assert_eq!(lines.matches("full").count(), 3, "{lines}");
         let shown = |second| Vec::from_iter(shortages.warnings(at(second)));
         assert_eq!(shown(159), [("a", "full at 100"), ("b", "full too")]);

@@ -26,13 +26,21 @@ const READING_DISK: ServiceError =
 pub(crate) struct State {
     loading: Option<KvMachine>,
     serving: Option<KvService>,
+    /// What services have of the memory for clients, and what TLS has.
     lent_bytes: usize,
+    session_bytes: usize,
     loan: Loan,
 }
 
 impl State {
     pub(crate) fn new(machine: KvMachine) -> State {
-        State { loading: Some(machine), serving: None, lent_bytes: 0, loan: Loan::default() }
+        State {
+            loading: Some(machine),
+            serving: None,
+            lent_bytes: 0,
+            session_bytes: 0,
+            loan: Loan::default(),
+        }
     }
 
     /// The disk has been read.
@@ -113,7 +121,29 @@ impl State {
     pub(crate) fn lend_client_memory(&mut self, bytes: usize) {
         self.lent_bytes = bytes;
         if let Some(serving) = &mut self.serving {
-            serving.lend_client_memory(bytes);
+            serving.lend_client_memory(bytes + self.session_bytes);
+        }
+    }
+
+    /// Takes about this much more for TLS, in place of the previous amount.
+    #[inline]
+    pub(crate) fn lend_session_memory(&mut self, bytes: usize) {
+        let bytes = bytes.next_multiple_of(64 * 1024);
+        if core::mem::replace(&mut self.session_bytes, bytes) != bytes {
+            self.lend_client_memory(self.lent_bytes);
+        }
+    }
+
+    /// What services have of the memory for clients.
+    pub(crate) fn lent_bytes(&self) -> usize {
+        self.lent_bytes
+    }
+
+    /// Sets the users of a snapshot.
+    pub(crate) fn set_policy(&mut self, policy: alloc::sync::Arc<acl::Policy>, now: Instant) {
+        match &mut self.serving {
+            Some(serving) => serving.set_policy(policy, now),
+            None => self.machine_mut().set_policy(policy),
         }
     }
 

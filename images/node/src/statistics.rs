@@ -34,6 +34,14 @@ pub(crate) struct ClientCounts {
     pub(crate) http_streams: usize,
     pub(crate) http_answered: u64,
     pub(crate) http_refused: u64,
+    pub(crate) tls: TlsCounts,
     /// The counters of the network stack on each NIC, if the node has that NIC.
     pub(crate) stacks: [(Nic, Option<host::Counters>); 2],
+}
+
+/// The handshakes of TLS.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TlsCounts {
+    pub(crate) established: u64,
+    pub(crate) failed: u64,
 }

@@ -4,5 +4,6 @@ mod admission;
 mod containers;
 mod mesh;
 mod mesh_names;
+mod security;
 mod trace;
 pub(crate) mod world;

@@ -50,6 +50,9 @@ pub(crate) struct View<'a> {
     pub(crate) now: Instant,
     /// The other nodes and this one, each with the URL of its console.
     pub(crate) urls: &'a [(NodeId, String)],
+    pub(crate) security: &'a security::State,
+    /// The date of the cluster.
+    pub(crate) unix_seconds: u64,
     pub(crate) log: &'a LogBuffer,
     /// Whether the node is shutting down.
     pub(crate) is_leaving: bool,

@@ -3,24 +3,24 @@
 mod files;
 mod gate;
 mod own;
+mod visitor;
 mod watchers;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use acl::{Area, Caller, Permission, Refusal};
 use net::http::{BodyRule, Request, Response};
 use service::{Definition, Route};
 use telemetry::{HTTP, ROUTINE_HTTP};
 
 use crate::health::{Health, State};
 use crate::metrics;
-use crate::services::SERVICES;
+use crate::services::{Admitted, SERVICES};
 use crate::view::View;
 pub(crate) use gate::Gate;
+pub(crate) use visitor::{Transport, Visitor, Way};
 pub(crate) use watchers::{ReportId, Subject, Task, Watchers};
-
-/// A request to a service of the node.
-pub(crate) type ServiceRequest = (&'static Definition, service::Request);
 
 /// The result of an HTTP request.
 #[derive(Debug)]
@@ -28,49 +28,75 @@ pub(crate) enum Answer {
     /// A response, which is available immediately.
     Page(Response),
     /// A request to a service, whose response is sent to the client.
-    Request(ServiceRequest),
+    Request(Admitted),
+    /// The response to a client that lacks a credential or a permission.
+    Refused(Response, Refusal),
     /// A stream of events about these reports.
     Events(Vec<Subject>),
     /// A command line for the shell, whose output is sent to the client.
-    Shell(String),
+    Shell(String, Caller),
 }
 
-/// Handles the request of an HTTP client.
-pub(crate) fn answer(request: &Request, gate: &Gate, view: &View<'_>) -> Answer {
-    match gate.refusal(request) {
-        Some(response) => Answer::Page(response),
-        None => route(request, &|| gate.has_token(request), view),
+impl From<gate::Refused> for Answer {
+    fn from((response, refusal): gate::Refused) -> Answer {
+        match refusal {
+            Some(refusal) => Answer::Refused(response, refusal),
+            None => Answer::Page(response),
+        }
     }
 }
 
 /// Handles a watched report like a request. Its watchers were let in when their streams began.
-pub(crate) fn answer_watchers(subject: &Subject, view: &View<'_>) -> Answer {
-    route(&Request::get(&subject.target).unwrap_or_default(), &|| subject.has_token, view)
+pub(crate) fn answer_watchers(subject: &Subject, gate: &Gate, view: &View<'_>) -> Answer {
+    let visitor = Visitor { caller: view.security.policy.caller(subject.login), way: subject.way };
+    answer(&Request::get(&subject.target).unwrap_or_default(), visitor, gate, view)
 }
 
-fn route(request: &Request, has_token: &dyn Fn() -> bool, view: &View<'_>) -> Answer {
-    match find(request) {
-        Ok(Handler::Service(service, route, segment)) => {
-            match (route.arguments)(request, segment) {
-                Ok(arguments) => Answer::Request((
-                    service,
-                    service::Request { command: route.command, arguments },
-                )),
-                Err(error) => Answer::Page(error.to_http()),
+/// Handles the request of a client that the gate has let in.
+pub(crate) fn answer(
+    request: &Request,
+    Visitor { caller, way }: Visitor,
+    gate: &Gate,
+    view: &View<'_>,
+) -> Answer {
+    let handler = match find(request) {
+        Ok(Handler::Own(_, Own::Page(page))) => return Answer::Page(page(request, view)),
+        Ok(Handler::File(file)) => return Answer::Page(file.response(request, way, view)),
+        Ok(handler) => handler,
+        Err(response) => return Answer::Page(response),
+    };
+    let permission = handler.permission();
+    let caller = match gate.check(request, caller, &permission) {
+        Ok(caller) => caller,
+        Err(refused) => return refused.into(),
+    };
+    Answer::Page(match handler {
+        Handler::Service(service, route, segment) => match (route.arguments)(request, segment) {
+            Ok(arguments) => {
+                let is_change = permission.is_change && request.part.is_none_or(|it| it.is_last);
+                let request = service::Request { command: route.command, arguments, caller };
+                return Answer::Request(Admitted { service, request, is_change });
             }
+            Err(error) => error.to_http(),
+        },
+        Handler::Own(_, Own::Metrics) => metrics_page(request, view),
+        Handler::Own(_, Own::Log) => own::log(request, &caller, view),
+        Handler::Own(_, Own::Console) => own::console(&caller, way, view),
+        Handler::Own(_, Own::Events) => return own::events(request, caller.grant.login, way),
+        Handler::Own(_, Own::Shell) => return own::shell(request, caller),
+        Handler::Own(_, Own::Page(_)) | Handler::File(_) => {
+            unreachable!("these are answered above")
         }
-        Ok(Handler::Own(_, Own::Page(page))) => Answer::Page(page(request, view)),
-        Ok(Handler::Own(_, Own::Console)) => Answer::Page(own::console(has_token(), view)),
-        Ok(Handler::Own(_, Own::Events)) => own::events(request, has_token()),
-        Ok(Handler::Own(_, Own::Shell)) => own::shell(request),
-        Ok(Handler::File(file)) => Answer::Page(file.response(request, view)),
-        Err(response) => Answer::Page(response),
-    }
+    })
 }
 
 /// The response to a request that is refused whatever its body is.
-pub(crate) fn refusal(request: &Request, gate: &Gate) -> Option<Response> {
-    gate.refusal(request).or_else(|| find(request).err())
+pub(crate) fn refusal(request: &Request, transport: Transport, gate: &Gate) -> Option<Response> {
+    let checked = gate.admit(request, transport).and_then(|visitor| {
+        let permission = find(request).map_err(|response| (response, None))?.permission();
+        visitor.caller.map(|it| gate.check(request, Some(it), &permission)).transpose()
+    });
+    checked.err().map(|(response, _)| response)
 }
 
 /// Who may make a request.
@@ -80,7 +106,7 @@ enum Audience {
     Everybody,
     /// The settings decide.
     Clients,
-    /// It always needs the token.
+    /// It always needs a user.
     Operators,
 }
 
@@ -119,7 +145,7 @@ pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> 
         Ok(Handler::Service(_, route, _)) => {
             (route.method, route.path, route.method == "GET" && route.first_argument().is_none())
         }
-        Ok(Handler::Own(path, Own::Page(_))) => ("GET", path, true),
+        Ok(Handler::Own(path, Own::Page(_) | Own::Metrics | Own::Log)) => ("GET", path, true),
         // The console does not displace the traces that it shows. A shell command has a span of its own.
         Ok(Handler::Own(..) | Handler::File(_)) => return None,
         Err(_) if request.method == "OPTIONS" => return None,
@@ -135,6 +161,19 @@ enum Handler<'a> {
     /// A route of the node itself, and its path.
     Own(&'static str, Own),
     File(&'static files::File),
+}
+
+impl Handler<'_> {
+    /// What a user needs for it. Streams and the shell check each report and command.
+    fn permission(&self) -> Permission {
+        match self {
+            Handler::Service(service, route, _) => route.needs.within(service.area),
+            Handler::Own(_, Own::Metrics) => Permission::METRICS,
+            Handler::Own(_, Own::Log) => Area::Members.read(),
+            Handler::Own(_, Own::Page(_) | Own::Console | Own::Events | Own::Shell)
+            | Handler::File(_) => Permission::ANY,
+        }
+    }
 }
 
 /// Finds the handler of a request.
@@ -188,6 +227,8 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
 #[derive(Clone, Copy)]
 enum Own {
     Page(fn(&Request, &View<'_>) -> Response),
+    Metrics,
+    Log,
     Console,
     Events,
     Shell,
@@ -203,15 +244,15 @@ const OWN: [(&str, &str, Own); 9] = [
     ("GET", "/healthz", Own::Page(health_page)),
     ("GET", "/livez", Own::Page(liveness_page)),
     ("GET", "/readyz", Own::Page(readiness_page)),
-    ("GET", "/metrics", Own::Page(metrics_page)),
+    ("GET", "/metrics", Own::Metrics),
     ("GET", "/v1/console", Own::Console),
     ("GET", "/v1/events", Own::Events),
-    ("GET", "/v1/log", Own::Page(own::log)),
+    ("GET", "/v1/log", Own::Log),
     ("POST", SHELL, Own::Shell),
 ];
 
 /// The methods and paths of all routes. Segments in capitals are arguments.
-fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
     let of_services = SERVICES.iter().flat_map(|service| service.routes);
     let own = OWN.iter().map(|(method, path, _)| (*method, *path));
     own.chain(of_services.map(|route| (route.method, route.path)))

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use acl::Area;
 use kv::command::Spec;
 use store::{Kind, Partition};
 use wire::ServiceId;
@@ -14,6 +15,8 @@ use crate::{MachineDefinition, Offer, Route, ShellCommand, Start, Started};
 pub struct Definition {
     /// Its name in the log.
     pub name: &'static str,
+    /// The category of its permissions, and of its lines in the log.
+    pub area: Area,
     /// Identifies its messages. Numbers are never reused.
     pub messages: ServiceId,
     /// Starts the service; `None` if this node does not run it.
@@ -54,11 +57,13 @@ impl Definition {
     /// A service that declares nothing else.
     pub const fn new(
         name: &'static str,
+        area: Area,
         messages: ServiceId,
         start: fn(Start<'_>) -> Started,
     ) -> Definition {
         Definition {
             name,
+            area,
             messages,
             start,
             absence: "",

@@ -81,8 +81,8 @@ pub enum Delivery {
 pub enum Owner {
     /// A request, whose number is the ticket. The command is cancelled when that ends, or executes another.
     Request(RequestId),
-    /// The service itself.
-    Service(Ticket),
+    /// The service itself, for the user of this grant.
+    Service(Ticket, acl::Grant),
 }
 
 /// A call between services. The callee defines the type, and gets the value as an [`crate::Event::Call`].
@@ -146,7 +146,7 @@ pub enum Outcome {
     Applied(Bytes),
     /// The state on this node includes everything that was committed before the read was requested.
     Readable,
-    /// The store's reply to a command, which is not an error.
+    /// The store's reply to a command, or the [fields](Response::Fields) with which a call was answered.
     Executed(Reply),
     /// The memory is free, or the call has succeeded.
     Done,

@@ -26,7 +26,7 @@ pub struct Roster {
 /// Something that has happened, other than a request or the outcome of an effect.
 pub enum Event<'a> {
     /// Another service has made a [`Call`](crate::Call). It is answered like a request, but the caller only
-    /// learns whether the response is an error.
+    /// learns its error, or its fields.
     Call(RequestId, Box<dyn Any>),
     /// Nobody waits for the response to this request any more: it has timed out, or its client has left.
     Cancelled(RequestId),
@@ -66,6 +66,10 @@ pub enum Event<'a> {
     SpareMemory(usize),
     /// Whether committed entries or a snapshot wait for memory that the store has lent, from now on.
     StoreBlocked(bool),
+    /// These are the users, certificates and secrets from now on.
+    Security(&'a alloc::sync::Arc<security::State>),
+    /// A client's request was refused. Only one service is told.
+    Refused(acl::Refusal),
     /// A client has connected to a port of the service. [`Event::Ready`] follows.
     Accepted(Stream<'a>),
     /// A connection is established, has received data, or has room for more output. Data that is not received

@@ -30,6 +30,7 @@ use core::any::Any;
 use base::Instant;
 use telemetry::Page;
 
+pub use acl::{Area, Permission};
 pub use definition::{Account, Definition, DiskLayout, VolumeDefinition};
 pub use effect::{
     Call, CollectMetrics, Delivery, Effect, Loan, Outcome, Owner, Resource, StreamAction, Ticket,
@@ -39,8 +40,10 @@ pub use identity::{Identity, IdentityError};
 pub use local::LocalStreams;
 pub use net::host::Datagram;
 pub use offer::{Labels, Offer};
-pub use request::{NEXT_PART, Request, RequestId, Route, RouteArguments, ShellCommand, parse};
-pub use response::{ErrorCode, Response, ServiceError, invalid};
+pub use request::{
+    NEXT_PART, Needs, Request, RequestId, Route, RouteArguments, ShellCommand, parse,
+};
+pub use response::{ErrorCode, Response, ServiceError, forbidden, invalid};
 pub use slice::Slice;
 pub use start::{BootDisk, Machine, MemorySizes, Start, Started, Stop, Volume};
 pub use state_machine::{MachineDefinition, Position, StateMachine};

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use acl::{Area, Caller, Permission};
 use bytes::Bytes;
 use net::http;
 
@@ -21,6 +22,37 @@ pub struct Request {
     pub command: &'static str,
     /// Its arguments, not validated yet.
     pub arguments: Vec<Bytes>,
+    /// Its user, who has the permission of the command or route.
+    pub caller: Caller,
+}
+
+impl Request {
+    /// A request of the node itself.
+    pub fn new(command: &'static str, arguments: Vec<Bytes>) -> Request {
+        Request { command, arguments, caller: Caller::SYSTEM }
+    }
+}
+
+/// The permission that a command or a route declares.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Needs {
+    /// That to look at the service's area.
+    Read,
+    /// That to change it.
+    Change,
+    /// This one.
+    Other(Permission),
+}
+
+impl Needs {
+    /// The permission, in a service of this area.
+    pub const fn within(self, area: Area) -> Permission {
+        match self {
+            Needs::Read => area.read(),
+            Needs::Change => area.change(),
+            Needs::Other(permission) => permission,
+        }
+    }
 }
 
 /// Parses an argument.
@@ -39,17 +71,34 @@ pub struct ShellCommand {
     pub summary: &'static str,
     /// The command of the request.
     pub command: &'static str,
+    /// What a user needs for it over HTTP.
+    pub needs: Needs,
 }
 
 impl ShellCommand {
-    /// A row of the table; see the fields.
+    /// A row of the table for a command that changes something; see the fields.
     pub const fn new(
         path: &'static str,
         arguments: &'static str,
         command: &'static str,
         summary: &'static str,
     ) -> ShellCommand {
-        ShellCommand { path, arguments, summary, command }
+        ShellCommand { path, arguments, summary, command, needs: Needs::Change }
+    }
+
+    /// The same for one that only shows something.
+    pub const fn report(
+        path: &'static str,
+        arguments: &'static str,
+        command: &'static str,
+        summary: &'static str,
+    ) -> ShellCommand {
+        ShellCommand { path, arguments, summary, command, needs: Needs::Read }
+    }
+
+    /// The same command with another permission.
+    pub const fn needing(self, permission: Permission) -> ShellCommand {
+        ShellCommand { needs: Needs::Other(permission), ..self }
     }
 
     /// Whether it accepts this number of arguments.
@@ -77,6 +126,8 @@ pub struct Route {
     pub body: Option<http::BodyRule>,
     /// The path of a unary gRPC method that also leads to it.
     pub grpc: Option<&'static str>,
+    /// What a user needs for it. By default, every method but `GET` is a change.
+    pub needs: Needs,
 }
 
 /// The arguments that a route finds in an HTTP request, or why that is invalid.
@@ -92,7 +143,13 @@ impl Route {
         command: &'static str,
         arguments: Arguments,
     ) -> Route {
-        Route { method, path, command, arguments, body: None, grpc: None }
+        let needs = if method.eq_ignore_ascii_case("GET") { Needs::Read } else { Needs::Change };
+        Route { method, path, command, arguments, body: None, grpc: None, needs }
+    }
+
+    /// The same route with another permission.
+    pub const fn needing(self, permission: Permission) -> Route {
+        Route { needs: Needs::Other(permission), ..self }
     }
 
     /// The same route with a rule for its body. If that comes in parts, the service gets a request for each,

@@ -48,6 +48,8 @@ pub enum Response {
     Document { text: String, json: String },
     /// For a route whose protocol prescribes the response.
     Http(Box<http::Response>),
+    /// The same for a Redis command.
+    Redis(Reply),
     /// The request failed.
     Error(ServiceError),
 }
@@ -84,6 +86,8 @@ pub enum ErrorCode {
     OutOfMemory,
     /// A condition of the request does not hold.
     Precondition,
+    /// The user lacks a permission.
+    Forbidden,
 }
 
 impl ErrorCode {
@@ -95,6 +99,7 @@ impl ErrorCode {
             | ErrorCode::Absent
             | ErrorCode::Conflict
             | ErrorCode::Precondition => "ERR",
+            ErrorCode::Forbidden => "NOPERM",
             ErrorCode::Repeated => "REPEATED",
             ErrorCode::Busy => "TRYAGAIN",
             ErrorCode::Unavailable => "CLUSTERDOWN",
@@ -108,6 +113,7 @@ impl ErrorCode {
     fn http(self) -> u16 {
         match self {
             ErrorCode::Invalid => 400,
+            ErrorCode::Forbidden => 403,
             ErrorCode::Absent => 404,
             ErrorCode::Conflict | ErrorCode::Repeated => 409,
             ErrorCode::Precondition => 412,
@@ -131,10 +137,10 @@ impl ServiceError {
 
     /// An error of the store, which begins with its Redis code.
     pub fn of_redis(error: &[u8]) -> ServiceError {
-        use ErrorCode::{Busy, Full, Invalid, OutOfMemory, Unavailable, Unknown};
+        use ErrorCode::{Busy, Forbidden, Full, Invalid, OutOfMemory, Unavailable, Unknown};
         let error = String::from_utf8_lossy(error);
         let (word, text) = error.split_once(' ').unwrap_or(("", &error));
-        let mut codes = [Busy, Unavailable, Unknown, Full, OutOfMemory].into_iter();
+        let mut codes = [Busy, Unavailable, Unknown, Full, OutOfMemory, Forbidden].into_iter();
         let code = codes.find(|code| code.redis() == word).unwrap_or(Invalid);
         ServiceError { code, text: Cow::Owned(text.into()) }
     }
@@ -158,6 +164,11 @@ impl ServiceError {
 /// The error for an invalid request, with this explanation.
 pub fn invalid(text: impl fmt::Display) -> ServiceError {
     ServiceError::of(ErrorCode::Invalid, text)
+}
+
+/// The error for a request that its user may not make, with this explanation.
+pub fn forbidden(text: impl fmt::Display) -> ServiceError {
+    ServiceError::of(ErrorCode::Forbidden, text)
 }
 
 impl From<Record> for Response {
@@ -205,6 +216,7 @@ impl Response {
             Response::Stored(_) | Response::StoredKeys(_) => Response::RESTORING.into_redis(),
             Response::Document { json, .. } => Reply::Bulk(json.into()),
             Response::Http(response) => Reply::Bulk(response.content.into()),
+            Response::Redis(reply) => reply,
             Response::Nothing(_) => Reply::Nil,
             Response::Report(report) => Reply::Bulk(report.to_json().into()),
             Response::Error(ServiceError { code, text }) => {
@@ -233,7 +245,7 @@ impl Response {
             Response::Done(text) => http::Response::text(200, text),
             Response::Declined(text) => http::Response::text(409, text),
             Response::Traced(_, response) => response.to_http(),
-            Response::Usage => USAGE.to_http(),
+            Response::Usage | Response::Redis(_) => USAGE.to_http(),
             Response::Stored(_) | Response::StoredKeys(_) => Response::RESTORING.to_http(),
             Response::Nothing(text) => http::Response::text(404, text),
             Response::Error(error) => error.to_http(),
@@ -254,6 +266,7 @@ impl Response {
             | Response::Stored(_)
             | Response::StoredKeys(_)
             | Response::Usage
+            | Response::Redis(_)
             | Response::Http(_) => Value::Null,
             Response::Document { json, .. } => json.as_str().into(),
             Response::Report(report) => report.to_json().into(),

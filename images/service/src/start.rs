@@ -34,6 +34,10 @@ pub struct Start<'a> {
     pub wall_ms: u64,
     /// Its keys, if it has any and the service [signs](crate::Definition::signs).
     pub identity: Option<Identity>,
+    /// The key of the cluster's secrets, if the node was given it.
+    pub sealing: Option<&'a crypto::SealingKey>,
+    /// Whether it founds a cluster that is to be locked from the start.
+    pub starts_locked: bool,
     /// The partitions of all services.
     pub volumes: &'a [Volume],
     /// Whether an empty partition may be formatted. Otherwise it has lost its data.

@@ -1,5 +1,8 @@
 //! State machines of services on the replicated log.
 
+use alloc::sync::Arc;
+
+use acl::Grant;
 use base::LogIndex;
 use base::codec::DecodeError;
 use bytes::Bytes;
@@ -16,7 +19,7 @@ pub trait StateMachine {
 
     /// The write to the store that a committed command stands for, if the state permits it. The store then
     /// executes that, in place of [`StateMachine::apply`], and the outcome is its reply.
-    fn as_write(&self, _command: &Bytes) -> Option<Write> {
+    fn as_write(&self, _command: &Bytes) -> Option<(Grant, Write)> {
         None
     }
 
@@ -30,6 +33,11 @@ pub trait StateMachine {
 
     /// The limit for the data of the store that follows from the state, if there is one.
     fn store_bytes_max(&self) -> Option<u64> {
+        None
+    }
+
+    /// The users, certificates and secrets, if this is the one state machine that has them.
+    fn security(&self) -> Option<&Arc<security::State>> {
         None
     }
 

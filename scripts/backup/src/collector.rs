@@ -193,6 +193,11 @@ impl<S: Read + Write + Seek> Collector<S> {
         Ok(manifest)
     }
 
+    /// The replicated state.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
     fn write_images<W: Write + Seek>(
         &mut self,
         writer: &mut Writer<W>,

@@ -111,6 +111,14 @@ impl<R: Read + Seek> Backup<R> {
         &self.state
     }
 
+    /// Makes the cluster that is restored from it a locked one. The date is in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// If nobody would have access to it.
+    pub fn lock(&mut self, unix_ms: u64) -> anyhow::Result<()> {
+        self.state.lock(unix_ms)
+    }
+
     /// The image at this index of the manifest.
     pub(crate) fn image(&mut self, index: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
         let text = &self.manifest.images[index].digest;

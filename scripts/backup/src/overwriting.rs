@@ -42,9 +42,12 @@ impl<R: Read + Seek> Backup<R> {
     /// Whether nothing is lost if this state is replaced: it is empty, or what an interrupted restore of this
     /// backup has written.
     pub fn may_replace(&self, state: &State) -> bool {
-        let it = state.contents();
-        let is_empty =
-            it.keys + it.services + it.routes + it.containers == 0 && state.images().is_empty();
+        let (it, security) = (state.contents(), state.security());
+        let is_empty = it.keys + it.services + it.routes + it.containers == 0
+            && state.images().is_empty()
+            && security.secrets.is_empty()
+            && security.certificates.is_empty()
+            && security.policy.users().len() <= acl::Policy::default().users().len();
         is_empty && state.index() < self.first_index()
             || it == Contents { index: self.first_index().0, ..self.state.contents() }
     }

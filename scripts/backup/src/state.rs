@@ -25,6 +25,7 @@ pub struct State {
     states: States,
     registry: Registry,
     schedule: sched::state::State,
+    security: security::State,
 }
 
 impl State {
@@ -33,6 +34,7 @@ impl State {
         machine.forget_sessions();
         let mut registry = Registry::new();
         let mut schedule = sched::state::State::new(Capacities::NODE);
+        let mut security = security::State::default();
         for (id, saved) in &mut states {
             if *id == REGISTRY {
                 registry.restore(saved).context("the registry")?;
@@ -43,9 +45,14 @@ impl State {
                 schedule.restore(saved).context("the containers")?;
                 schedule.forget_nodes();
                 *saved = schedule.save().into();
+            } else if *id == security_service::MACHINE.0 {
+                security = security::State::restore(saved).context("the users")?;
+                // The new cluster has other members, and another ledger.
+                (security.members, security.trail.anchor) = Default::default();
+                *saved = security.save().into();
             }
         }
-        Ok(State { machine, states, registry, schedule })
+        Ok(State { machine, states, registry, schedule, security })
     }
 
     /// The store.
@@ -61,6 +68,33 @@ impl State {
     /// Containers, and the catalogue of images.
     pub fn schedule(&self) -> &sched::state::State {
         &self.schedule
+    }
+
+    /// Users, secrets and certificates.
+    pub fn security(&self) -> &security::State {
+        &self.security
+    }
+
+    /// Whether it must only leave the cluster encrypted, and needs its master key to be restored.
+    pub fn is_confidential(&self) -> bool {
+        let security::State { policy, secrets, certificates, .. } = &self.security;
+        policy.is_locked() || !secrets.is_empty() || !certificates.is_empty()
+    }
+
+    /// Locks the cluster at this date, in milliseconds since 1970. One that has never had users has no such
+    /// state, and is locked by its settings.
+    pub(crate) fn lock(&mut self, unix_ms: u64) -> anyhow::Result<()> {
+        let found = self
+            .states
+            .iter_mut()
+            .find(|(id, it)| *id == security_service::MACHINE.0 && !it.is_empty());
+        if let Some((_, saved)) = found {
+            let change =
+                security::Change { actor: "restore".into(), action: security::Action::Lock(true) };
+            self.security.apply(&change, unix_ms)?;
+            *saved = self.security.save().into();
+        }
+        Ok(())
     }
 
     /// The last entry of the log that it includes.

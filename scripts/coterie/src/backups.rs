@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use launcher::arguments::file_or_stream;
-use launcher::cluster::backup::{Recover, back_up, recover, restore, verify};
+use launcher::arguments::{absolute_path, file_or_stream};
+use launcher::cluster::backup::{Protection, Recover, back_up, recover, restore, verify};
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
 
@@ -19,6 +19,9 @@ pub(crate) enum Command {
         /// Write it even if something is on no disk
         #[arg(long)]
         force: bool,
+        /// Encrypt and sign it with the master key, as always for a locked cluster, or one with secrets
+        #[arg(long)]
+        encrypt: bool,
     },
     /// Create a new cluster from a backup, and compare the two
     ///
@@ -56,6 +59,9 @@ pub(crate) struct BackupFile {
     /// Only check an existing file
     #[arg(long)]
     verify: bool,
+    /// The master key of the backup's cluster (default: those known here); the file must be signed with it
+    #[arg(long, value_name = "FILE", value_parser = absolute_path())]
+    key: Option<PathBuf>,
     /// Print the result as JSON
     #[arg(long = "json")]
     is_json: bool,
@@ -73,10 +79,15 @@ impl Command {
     pub(crate) fn run(self, folder: anyhow::Result<Folder>) -> anyhow::Result<ExitCode> {
         match self {
             Self::Backup { file, .. } | Self::Restore { file, .. } if file.verify => {
-                verify(&file.path, file.is_json)?
+                verify(&file.path, file.key.as_deref(), file.is_json)?
             }
-            Self::Backup { file, force } => back_up(&folder?, &file.path, force, file.is_json)?,
-            Self::Restore { file, up } => restore(&folder?, &file.path, up.load()?, file.is_json)?,
+            Self::Backup { file, force, encrypt } => {
+                let protection = Protection { is_wanted: encrypt, key: file.key };
+                back_up(&folder?, &file.path, &protection, force, file.is_json)?
+            }
+            Self::Restore { file, up } => {
+                restore(&folder?, (&file.path, file.key.as_deref()), up.load()?, file.is_json)?
+            }
             Self::Recover(arguments) => recover(folder?, arguments)?,
             Self::Audit(options) => return audit::run(&options),
         }

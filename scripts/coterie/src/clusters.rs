@@ -3,10 +3,10 @@
 use export::disk_image;
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
-use launcher::cluster::{down, enter, members, overview, removal, token, up, upgrade};
+use launcher::cluster::{down, enter, members, overview, removal, up, upgrade};
 
 use crate::command_line::{Output, Reach};
-use crate::{contexts, traces};
+use crate::{contexts, security, traces};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -34,7 +34,16 @@ pub(crate) enum Command {
         check: bool,
     },
     /// Print the link to the web console, with the token that allows changes
-    Console(Output),
+    ///
+    /// Browsers do not know the authority of a locked cluster. For that, the command keeps running as a proxy
+    /// on this computer, until Ctrl-C.
+    Console {
+        /// The port of the proxy (default: any free one)
+        #[arg(long, value_parser = launcher::arguments::port())]
+        port: Option<u16>,
+        #[command(flatten)]
+        output: Output,
+    },
     /// List all clusters
     List,
     /// List, add, choose or remove the names of clusters that run elsewhere
@@ -95,7 +104,9 @@ impl Command {
             Self::Status { is_json, check } => {
                 overview::show_status(&enter(&folder)?, is_json, check)
             }
-            Self::Console(output) => token::show(&enter(&folder)?, output.is_json),
+            Self::Console { port, output } => {
+                security::show_console(&enter(&folder)?, port, output.is_json)
+            }
             Self::List => overview::list(),
             Self::Context(request) => request.run(),
             Self::DiskImage(options) => disk_image::run(&options),

@@ -15,6 +15,7 @@ mod installation;
 mod mesh;
 mod network;
 mod nodes;
+mod security;
 mod traces;
 
 use std::ffi::OsString;
@@ -55,6 +56,7 @@ fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     match *command {
         Command::Clusters(command) => command.run(folder?)?,
         Command::Backups(command) => return command.run(folder),
+        Command::Security(command) => command.run(&folder?)?,
         Command::Nodes(command) => return command.run(folder?),
         Command::Network(command) => command.run(folder?)?,
         Command::Mesh(command) => command.run(folder?)?,

@@ -32,14 +32,16 @@ use nix::fcntl::{Flock, FlockArg};
 
 use launcher::arguments::named_path;
 use launcher::cluster::hosts::Options;
-use launcher::cluster::state::{Description, Folder, Machine};
-use launcher::cluster::token;
+use launcher::cluster::state::{Description, Folder, LedgerMembers, Machine};
 use launcher::cluster::up::{self, NODES_MAX};
+use launcher::cluster::{token, trust};
 use launcher::{image, interrupt};
 use layout::Layout;
 use origin::Origin;
 use plan::Plan;
 use tool::Tool;
+
+const NOT_LOCKED: &str = "Whoever reaches a node can use the cluster, until 'secure' locks it.";
 
 /// The arguments of `export`.
 #[derive(Debug, clap::Args)]
@@ -89,17 +91,16 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
     let request = &Request { options, ..request };
     up::check(&request.options).map_err(anyhow::Error::msg)?;
     if !request.tool.takes_hosts() || !request.machines.addresses.is_empty() {
-        without_effect(&Description::example(""), &request.options)
-            .into_iter()
-            .chain(machines::without_effect(&request.options))
-            .for_each(|it| eprintln!("warning: {it}"));
+        without_effect(None, &request.options).iter().for_each(|it| eprintln!("warning: {it}"));
         return machines::run(&local, request);
     }
     ensure!(
         launcher::cluster::remote::current().is_none(),
         "a remote cluster gets new nodes with --node"
     );
-    ensure!(request.machines.bridge.is_none(), "--bridge needs --node");
+    let machines::Options { bridge, is_open, key, .. } = &request.machines;
+    ensure!(bridge.is_none(), "--bridge needs --node");
+    ensure!(!is_open && key.is_none(), "--open and --key need --node");
     let folder = launcher::cluster::absolute(&request.folder)?;
     let is_new = !folder.exists();
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
@@ -111,9 +112,12 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
             let _ = fs::remove_dir(&folder);
         }
     })?;
-    let mut warnings = without_effect(&plan.cluster, &request.options);
+    let mut warnings = without_effect(Some(&plan.cluster), &request.options);
     warnings.extend(plan.layout.risks(&plan.cluster));
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    if !folder.join("state").join(trust::FILE).exists() {
+        eprintln!("note: {NOT_LOCKED}");
+    }
     match request.is_json {
         true => writeln!(std::io::stdout(), "{}", report::to_json(&plan, &folder, &warnings))?,
         false => write!(std::io::stdout(), "{}", report::to_text(&plan, &folder, &request.folder))?,
@@ -182,15 +186,21 @@ fn wanted_image(request: &Request) -> anyhow::Result<Option<PathBuf>> {
 }
 
 /// Warnings about what only applies to `up`. They are no errors, because one file may configure both.
-fn without_effect(cluster: &Description, options: &up::Options) -> Vec<String> {
+/// There is no `cluster` with `--node`.
+fn without_effect(cluster: Option<&Description>, options: &up::Options) -> Vec<String> {
     let given = [
         ("--net", options.net.is_some()),
         ("--ovs-db", options.ovs_db.is_some()),
         ("--clients", options.clients.is_some()),
         ("--port-base", options.port_base.is_some()),
         ("--machine microvm", options.machine == Some(Machine::Microvm)),
-        ("'allow'", !cluster.allowed_ports.is_empty()),
-        ("'expose'", !cluster.exposed.is_empty()),
+        ("'allow'", cluster.is_some_and(|it| !it.allowed_ports.is_empty())),
+        ("'expose'", cluster.is_some_and(|it| !it.exposed.is_empty())),
+        ("--disk-dir", cluster.is_none() && options.disk_dir.is_some()),
+        (
+            "--ledger-members fixed",
+            cluster.is_none() && options.ledger_members == Some(LedgerMembers::Fixed),
+        ),
     ];
     let given = given.into_iter().filter(|(_, is_given)| *is_given);
     given.map(|(name, _)| format!("{name} has no effect on exported nodes")).collect()

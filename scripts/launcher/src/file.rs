@@ -1,7 +1,7 @@
 //! Replaces files so that neither a crash nor another command ever sees a part of one.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -23,6 +23,16 @@ pub fn private() -> OpenOptions {
 /// If that fails.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Reads at most so many bytes of a file, which may be a pipe or a device.
+///
+/// # Errors
+/// If that fails.
+pub fn read_start(path: &Path, limit: u64) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Creates or replaces a file, atomically and durably. It has this `mode` before it has any content.

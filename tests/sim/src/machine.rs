@@ -221,6 +221,7 @@ impl Machine {
             admission_timeout: self.tuning.admission_timeout,
             holds_formats: false,
             accepts_clear_links: self.accepts_clear_links,
+            is_secure: false,
             access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
@@ -269,7 +270,15 @@ impl Machine {
         let (own, mut random) =
             ((self.cluster, self.id), Random::predictable(self.id.get().into()));
         let authority = SigningKey::take(&mut Random::predictable(!self.cluster.0).bytes());
-        LinkKey::take(own, &mut LinkKey::issue(&authority, own, random.bytes())).expect("it is new")
+        LinkKey::take(
+            own,
+            &mut LinkKey::issue(
+                (&authority, &crypto::SealingKey::new([7; 32])),
+                own,
+                random.bytes(),
+            ),
+        )
+        .expect("it is new")
     }
 
     fn raft_config(&self, usual: raft::Config) -> raft::Config {

@@ -6,6 +6,8 @@ Usage: openapi.py FIRST_HTTP_PORT TOKEN_FILE MODULE, for a new cluster of three 
 import http.client
 import json
 import re
+import ssl
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -64,8 +66,11 @@ class Cluster:
         self.port, self.token, self.paths = port, token, resolved(SPEC["paths"])
         self.unused = {(m, p) for p, item in self.paths.items() for m in item if m != "parameters"}
 
-    def open(self, method, target, body=None, node=1, headers=None):
+    def open(self, method, target, body=None, node=1, headers=None, tls=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.port + node - 1, timeout=TIMEOUT)
+        if tls:
+            connection.connect()
+            connection.sock = tls.wrap_socket(connection.sock, server_hostname="127.0.0.1")
         headers = {"Authorization": f"Bearer {self.token}", **(headers or {})}
         if isinstance(body, dict):
             body, headers["Content-Type"] = json.dumps(body), "application/json"
@@ -205,6 +210,23 @@ def nodes(cluster):
     cluster.ask("delete", "/v1/links/disconnected", node=3)
 
 
+def security(cluster):
+    cluster.ask("put", "/v1/users/shop", {"rules": "on ~shop:* +@all"})
+    cluster.ask("post", "/v1/users/shop", {"rules": "-del"})
+    cluster.get("/v1/users/shop")
+    cluster.ask("put", "/v1/secrets/db", "value")
+    make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout - -addext"
+    pem = subprocess.check_output(["openssl", *make.split(), "subjectAltName=DNS:a.test"])
+    cluster.ask("put", "/v1/certificates/own", pem)
+    cluster.ask("put", "/v1/security/rotation")
+    cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)
+    authority = ssl.create_default_context(cadata=cluster.get("/v1/security/ca"))
+    cluster.ask("put", "/v1/security/lock")
+    cluster.get("/v1/users", status=403)
+    cluster.ask("delete", "/v1/security/lock", tls=authority)
+    return ["/v1/users/shop", "/v1/secrets/db", "/v1/certificates/own", "/v1/security/rotation"]
+
+
 def machine(cluster):
     """These nodes do not boot from a disk, so they only refuse images. The test 'boot-trial' has the rest."""
     middle = cluster.get("/v1/machine")["disk_sectors"] // 2
@@ -229,7 +251,7 @@ def main(port, token_file, module):
     cluster.ask("post", "/v1/machine/ledger/link", "{}")
     store_and_ledger(cluster)
     traces(cluster)
-    items = mesh(cluster) + containers(cluster, Path(module).read_bytes())
+    items = mesh(cluster) + containers(cluster, Path(module).read_bytes()) + security(cluster)
     events(cluster)
     needs_more = {"/v1/events", "/v1/ledger/consistency", "/v1/mesh/explain", "/v1/raft/replication"}
     needs_more.add("/v1/machine/disk")

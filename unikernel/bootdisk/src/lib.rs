@@ -23,7 +23,7 @@ use core::ops::Range;
 use block::SECTOR_BYTES;
 
 pub use record::{RECORD_BYTES, Record, Slot, Start, TRIAL_SECONDS_MAX};
-pub use user_data::{KEYS_SETTING, USER_DATA_MAX_BYTES, UserData};
+pub use user_data::{KEYS_SETTING, LINK_KEY_SETTING, USER_DATA_MAX_BYTES, UserData};
 use volume::Volume;
 
 /// The label of the partition with the boot loader and the images.

@@ -99,7 +99,7 @@ fn user_data_is_read_as_people_save_it() {
         coterie.id=1 # a=b\r\n\tcoterie.keys=AQI=\r\n";
     let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &wide] {
-        let UserData { settings, keys } = UserData::parse(bytes).unwrap();
+        let UserData { settings, keys, .. } = UserData::parse(bytes).unwrap();
         assert_eq!((&settings[..], &keys.unwrap()[..]), ("coterie.id=1 ", &[1, 2][..]));
     }
     for wrong in ["coterie.keys=?", "coterie.keys=AQI= coterie.keys=AQI="] {

@@ -1,4 +1,4 @@
-//! User data: the words of a kernel command line on any number of lines, with comments and the ledger's keys.
+//! User data: the words of a kernel command line on any number of lines, with comments and keys.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,6 +10,8 @@ use zeroize::Zeroizing;
 pub const USER_DATA_MAX_BYTES: usize = 64 * 1024;
 /// The word with the file of the ledger's keys, in Base64. It has no place on a command line.
 pub const KEYS_SETTING: &str = "coterie.keys";
+/// The same for the key of the links.
+pub const LINK_KEY_SETTING: &str = "coterie.link_key";
 
 /// What user data says to a node.
 #[derive(Default)]
@@ -19,9 +21,15 @@ pub struct UserData {
     pub settings: String,
     /// The file of the ledger's keys.
     pub keys: Option<Zeroizing<Vec<u8>>>,
+    /// The file with the key of the links.
+    pub link_key: Option<Zeroizing<Vec<u8>>>,
 }
 
 impl UserData {
+    /// The settings that user data has unless it says otherwise. It stays the same at every start, so it
+    /// cannot allow formatting for the first one alone.
+    pub const DEFAULTS: &str = "coterie.format=yes coterie.secure=yes";
+
     /// Reads text in ASCII, UTF-8 or UTF-16, with any line ends.
     ///
     /// # Errors
@@ -35,16 +43,18 @@ impl UserData {
         let words = lines.flat_map(|words| words.take_while(|word| !word.starts_with('#')));
         let mut found = UserData::default();
         for word in words {
-            match word.split_once('=') {
-                Some((KEYS_SETTING, _)) if found.keys.is_some() => {
-                    return Err("setting 'coterie.keys' is given twice");
+            let (file, value) = match word.split_once('=') {
+                Some((KEYS_SETTING, value)) => (&mut found.keys, value),
+                Some((LINK_KEY_SETTING, value)) => (&mut found.link_key, value),
+                other => {
+                    found.settings.extend(other.map(|_| [word, " "]).into_iter().flatten());
+                    continue;
                 }
-                Some((KEYS_SETTING, value)) => {
-                    let keys = Base64::decode_vec(value).map(Zeroizing::new);
-                    found.keys = Some(keys.or(Err("coterie.keys must be Base64, on one line"))?);
-                }
-                Some(_) => found.settings.extend([word, " "]),
-                None => {}
+            };
+            let bytes = Base64::decode_vec(value)
+                .or(Err("coterie.keys and coterie.link_key must be Base64, on one line"))?;
+            if file.replace(bytes.into()).is_some() {
+                return Err("setting 'coterie.keys' or 'coterie.link_key' is given twice");
             }
         }
         Ok(found)

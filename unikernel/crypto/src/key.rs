@@ -108,7 +108,8 @@ impl VerifyingKey {
         verify_bytes(&self.0, &statement.to_bytes(), signature)
     }
 
-    pub(crate) fn verifies_message(&self, message: &[u8], signature: &Signature) -> bool {
+    /// Whether this is the key's signature of a message that is no [`Statement`].
+    pub fn verifies_message(&self, message: &[u8], signature: &Signature) -> bool {
         verify_bytes(&self.0, message, signature).is_ok()
     }
 }
@@ -157,7 +158,8 @@ impl SigningKey {
         self.sign_message(&statement.to_bytes())
     }
 
-    pub(crate) fn sign_message(&self, message: &[u8]) -> Signature {
+    /// Signs any message. The key must have no other use, and in particular be no replica's.
+    pub fn sign_message(&self, message: &[u8]) -> Signature {
         Signature(self.0.sign(message).to_bytes())
     }
 }

@@ -1,5 +1,5 @@
-//! Digests, signatures, and the keys of a group, for protocols with Byzantine nodes; random bytes, and the
-//! keys and handshakes of links.
+//! Digests, signatures, and the keys of a group, for protocols with Byzantine nodes; random bytes, the
+//! keys and handshakes of links, and secrets at rest.
 //!
 //! This is the only crate that uses `sha2` and `ed25519-dalek`, so that the whole cluster agrees on which
 //! signatures are valid. This matters more than usual: RFC 8032 leaves some choices open, libraries differ
@@ -45,17 +45,20 @@ extern crate alloc;
 mod cipher;
 mod comb;
 mod digest;
+mod exchange;
 mod handshake;
 mod key;
 mod keyring;
 mod link_key;
 mod random;
+mod sealing;
 mod small_order;
 mod statement;
 mod tables;
 
 pub use cipher::{Cipher, Forged, TAG_BYTES};
 pub use digest::{DIGEST_BYTES, Digest, Hasher};
+pub use exchange::{public_key, shared_secret};
 pub use handshake::{Established, Greeting, Handshake};
 pub use key::{
     KEY_BYTES, KeyError, SIGNATURE_BYTES, Signature, SignatureError, SigningKey, VerifyingKey,
@@ -63,4 +66,5 @@ pub use key::{
 pub use keyring::{Keyring, KeyringError, Signed};
 pub use link_key::{LinkKey, LinkKeyError};
 pub use random::Random;
+pub use sealing::{SealingKey, hkdf, hmac};
 pub use statement::Statement;

@@ -4,7 +4,7 @@
 //! no dates, so links work whatever the clocks show. A node gets its key as a file:
 //!
 //! ```text
-//! version:1  secret key:32  public key of the cluster:32  credential:64
+//! version:1  secret key:32  public key of the cluster:32  credential:64  sealing key:32
 //! ```
 
 use alloc::vec::Vec;
@@ -12,10 +12,11 @@ use core::fmt;
 
 use base::codec::Codec;
 use base::{ClusterId, NodeId};
-use curve25519_dalek::MontgomeryPoint;
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::{KEY_BYTES, SIGNATURE_BYTES, Signature, SigningKey, VerifyingKey};
+use crate::{
+    KEY_BYTES, SIGNATURE_BYTES, SealingKey, Signature, SigningKey, VerifyingKey, public_key,
+};
 
 const VERSION: u8 = 1;
 
@@ -39,20 +40,24 @@ pub struct LinkKey {
     pub(crate) public: [u8; KEY_BYTES],
     pub(crate) authority: VerifyingKey,
     pub(crate) credential: Signature,
+    /// The key of the cluster's secrets, which comes in the same file.
+    pub sealing: SealingKey,
 }
 
 impl LinkKey {
     /// Size of the file.
-    pub const FILE_BYTES: usize = 1 + 2 * KEY_BYTES + SIGNATURE_BYTES;
+    pub const FILE_BYTES: usize = 1 + 3 * KEY_BYTES + SIGNATURE_BYTES;
 
     /// Makes the file for a node, from 32 secret random bytes. `authority` is the cluster's key.
     pub fn issue(
-        authority: &SigningKey,
+        (authority, sealing): (&SigningKey, &SealingKey),
         (cluster, node): (ClusterId, NodeId),
         secret: [u8; KEY_BYTES],
     ) -> Vec<u8> {
-        let credential = authority.sign_message(&claim(cluster, node, &public_key(secret)));
-        [&[VERSION][..], &secret, &authority.verifying_key().to_bytes(), &credential.0].concat()
+        let credential =
+            authority.sign_message(&claim((cluster, node), &public_key(secret), sealing));
+        let authority = authority.verifying_key().to_bytes();
+        [&[VERSION][..], &secret, &authority, &credential.0, &*sealing.0].concat()
     }
 
     /// Reads the file of this node, and zeroises it.
@@ -65,13 +70,21 @@ impl LinkKey {
     ) -> Result<LinkKey, LinkKeyError> {
         let fields = Codec::from_bytes(file);
         file.zeroize();
-        let Ok(((VERSION, secret), (authority, credential))) = fields else {
+        let Ok(((VERSION, secret), (authority, (credential, sealing)))) = fields else {
             return Err(LinkKeyError::Malformed);
         };
         let authority =
             VerifyingKey::from_bytes(&authority).map_err(|_| LinkKeyError::Malformed)?;
-        let public = public_key(secret);
-        let key = LinkKey { cluster, node, secret: secret.into(), public, authority, credential };
+        let (public, sealing) = (public_key(secret), SealingKey::new(sealing));
+        let key = LinkKey {
+            cluster,
+            node,
+            secret: secret.into(),
+            public,
+            authority,
+            credential,
+            sealing,
+        };
         key.is_vouched_for(node, &public, &credential).then_some(key).ok_or(LinkKeyError::NotOurs)
     }
 
@@ -82,17 +95,16 @@ impl LinkKey {
         public: &[u8],
         credential: &Signature,
     ) -> bool {
-        self.authority.verifies_message(&claim(self.cluster, node, public), credential)
+        self.authority
+            .verifies_message(&claim((self.cluster, node), public, &self.sealing), credential)
     }
 }
 
-pub(crate) fn public_key(secret: [u8; KEY_BYTES]) -> [u8; KEY_BYTES] {
-    MontgomeryPoint::mul_base_clamped(secret).0
-}
-
-/// What a credential signs.
-fn claim(cluster: ClusterId, node: NodeId, public: &[u8]) -> Vec<u8> {
-    [&b"coterie link key"[..], &cluster.0.to_le_bytes(), &node.get().to_le_bytes(), public].concat()
+/// What a credential signs. Nodes with different sealing keys get no link.
+fn claim((cluster, node): (ClusterId, NodeId), public: &[u8], sealing: &SealingKey) -> Vec<u8> {
+    let check = sealing.derive(&[], "coterie link key");
+    [&b"coterie link key"[..], &cluster.0.to_le_bytes(), &node.get().to_le_bytes(), public, &check]
+        .concat()
 }
 
 impl fmt::Debug for LinkKey {

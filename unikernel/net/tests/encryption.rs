@@ -70,8 +70,15 @@ impl Wire {
         let (own, authority) = ((CLUSTER, node(owner)), SigningKey::take(&mut [authority; 32]));
         let secrets = Secrets {
             accepts_clear: key == Key::OwnMixed,
-            key: LinkKey::take(own, &mut LinkKey::issue(&authority, own, [owner as u8; 32]))
-                .unwrap(),
+            key: LinkKey::take(
+                own,
+                &mut LinkKey::issue(
+                    (&authority, &crypto::SealingKey::new([7; 32])),
+                    own,
+                    [owner as u8; 32],
+                ),
+            )
+            .unwrap(),
             random: Random::predictable(self.prng.next_u64()),
         };
         Links::encrypted(config, self.pool.clone(), secrets, self.now)

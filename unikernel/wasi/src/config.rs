@@ -55,6 +55,9 @@ pub enum StartError {
     /// An argument or a variable contains a NUL, or a variable is not `NAME=VALUE`.
     #[error("an argument or variable contains a NUL, or a variable is not NAME=VALUE")]
     InvalidString,
+    /// A secret cannot be added.
+    #[error("the secrets do not fit the limits on files, or the image has a file in their place")]
+    Secret,
     /// The module does not fit the limits, or the allocator has no room.
     #[error(transparent)]
     Instance(InstantiateError),

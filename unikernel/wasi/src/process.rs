@@ -97,6 +97,14 @@ impl Process {
         Ok(Process { program, instance, phase: Phase::Initializing, system })
     }
 
+    /// Gives a process that has not run yet its own copy of a secret, as `/run/secrets/NAME`.
+    ///
+    /// # Errors
+    /// If there is no room for it, or the image has that file.
+    pub fn add_secret(&mut self, name: &str, value: &[u8]) -> Result<(), StartError> {
+        self.system.files.create_secret(name, value).map_err(|_| StartError::Secret)
+    }
+
     /// Runs until the process waits or ends, or `fuel` is used up. This also handles a timeout.
     ///
     /// Any amount above 0 makes progress. The last step may exceed it: by a few thousand for a read or write,

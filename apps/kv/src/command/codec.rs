@@ -5,7 +5,8 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use acl::Grant;
+use base::codec::{Codec, DecodeError, Reader, Writer};
 use base::limits;
 use bytes::Bytes;
 
@@ -34,11 +35,36 @@ const SET_BIT: u8 = 16;
 const ADD_DECIMAL: u8 = 17;
 const TRANSACTION: u8 = 18;
 const NOTIFY: u8 = 19;
+/// Once the policy has changed, this and a [`Grant`] precede each write.
+const GRANTED: u8 = 20;
+const GRANT_BYTES: usize = 9;
 
 impl Write {
     /// Whether an encoded write can only reduce memory usage: it deletes keys, or sets a deadline for that.
     pub fn frees_memory(encoded: &[u8]) -> bool {
-        matches!(encoded, [GET_DEL | DEL | EXPIRE | FLUSH | DEL_IF | EXPIRE_AT, ..])
+        matches!(
+            Write::split_grant(encoded).1,
+            [GET_DEL | DEL | EXPIRE | FLUSH | DEL_IF | EXPIRE_AT, ..]
+        )
+    }
+
+    /// The grant of an encoded write, and the write without it.
+    #[inline]
+    pub fn split_grant(encoded: &[u8]) -> (Grant, &[u8]) {
+        match encoded.split_first_chunk::<GRANT_BYTES>() {
+            Some(([GRANTED, grant @ ..], write)) => {
+                (Grant::from_bytes(grant).unwrap_or_default(), write)
+            }
+            _ => (Grant::default(), encoded),
+        }
+    }
+
+    /// Encodes a write for the log, after the grant if it needs one.
+    pub fn draft(&self, grant: Option<Grant>) -> sessions::Draft {
+        sessions::Draft::new(GRANT_BYTES + self.encoded_length(), |bytes| {
+            grant.iter().for_each(|grant| grant.write(Writer::new(bytes).u8(GRANTED)));
+            self.encode(bytes);
+        })
     }
 
     /// The version that the cluster must have agreed on before the write is proposed (see
@@ -189,7 +215,7 @@ impl Write {
     /// # Errors
     /// If the bytes are not exactly one write, or if the write exceeds a limit.
     pub fn decode(bytes: &Bytes) -> Result<Write, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = Reader::new(Write::split_grant(bytes).1);
         let write = match reader.u8()? {
             SET => Write::Set(Set {
                 key: key(&mut reader, bytes)?,

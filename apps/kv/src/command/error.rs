@@ -73,10 +73,6 @@ pub enum CommandError {
     ProtocolVersion,
     /// `HELLO` with an unknown or incomplete option.
     HelloOption(Bytes),
-    /// `AUTH` with an unknown user.
-    WrongPassword,
-    /// `AUTH` with a password only, although none is configured.
-    NoPasswordSet,
     /// `CLIENT SETINFO` with an unknown attribute.
     UnrecognizedOption(Bytes),
     /// A client ID that is not a positive number.
@@ -169,13 +165,6 @@ impl CommandError {
                 Reply::error("ERR Protocol version is not an integer or out of range")
             }
             CommandError::ProtocolVersion => Reply::error("NOPROTO unsupported protocol version"),
-            CommandError::WrongPassword => {
-                Reply::error("WRONGPASS invalid username-password pair or user is disabled.")
-            }
-            CommandError::NoPasswordSet => Reply::error(
-                "ERR AUTH <password> called without any password configured for the default user. \
-                 Are you sure your configuration is correct?",
-            ),
             CommandError::UnrecognizedOption(option) => {
                 echo("ERR Unrecognized option '", option, "'")
             }

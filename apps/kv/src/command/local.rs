@@ -1,10 +1,12 @@
 //! Parsers for commands that concern the connection or the node, and for their subcommands.
 
+use alloc::vec::Vec;
+
 use base::limits;
 use bytes::Bytes;
 
 use super::parse::{integer, lower};
-use super::{ClientFilter, Command, CommandError, Local, Notifications, PubSub, Write};
+use super::{Command, CommandError, Local, Notifications, PubSub, Write};
 use crate::resp::{Protocol, parse_i64, parse_u64};
 
 const CLIENT_HELP: &[&str] =
@@ -12,6 +14,40 @@ const CLIENT_HELP: &[&str] =
 const COMMAND_HELP: &[&str] = &["COMMAND [COUNT | LIST | INFO | DOCS | GETKEYS]"];
 const CONFIG_HELP: &[&str] = &["CONFIG GET <pattern> | SET notify-keyspace-events <classes>"];
 const PUBSUB_HELP: &[&str] = &["PUBSUB CHANNELS | NUMSUB | NUMPAT"];
+
+/// The arguments of `CLIENT LIST` and `CLIENT KILL`. A client must match all of them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClientFilter {
+    /// The client has one of these IDs.
+    pub ids: Option<Vec<u64>>,
+    /// Whether the client has subscriptions.
+    pub is_subscriber: Option<bool>,
+    /// The client's address and port.
+    pub address: Option<Bytes>,
+    /// The name of its user.
+    pub user: Option<Bytes>,
+    /// Whether to spare the client that sends the command.
+    pub skips_me: bool,
+    /// Whether the command has its old form, `CLIENT KILL address`: it fails if there is no such client, and
+    /// does not return the number of clients.
+    pub is_old: bool,
+}
+
+/// The arguments of `AUTH`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Credentials {
+    /// The name of the user. Without one, it is `default`, or else the only user with that password.
+    pub user: Option<Bytes>,
+    /// The password.
+    pub password: Bytes,
+}
+
+impl Local {
+    /// Whether the client may be another user afterwards.
+    pub(crate) fn changes_login(&self) -> bool {
+        matches!(self, Local::Auth(_) | Local::Hello { auth: Some(_), .. } | Local::Reset)
+    }
+}
 
 pub(super) fn ping(args: &[Bytes]) -> Result<Local, CommandError> {
     match args {
@@ -21,12 +57,12 @@ pub(super) fn ping(args: &[Bytes]) -> Result<Local, CommandError> {
     }
 }
 
-/// No passwords are configured, so the user `default` is accepted with any password, as in Redis.
-pub(super) fn auth(args: &[Bytes]) -> Result<Local, CommandError> {
+pub(super) fn auth(args: &[Bytes]) -> Result<Credentials, CommandError> {
     match args {
-        [_password] => Err(CommandError::NoPasswordSet),
-        [user, _password] if &user[..] == b"default" => Ok(Local::ClientAccepted),
-        [_user, _password] => Err(CommandError::WrongPassword),
+        [password] => Ok(Credentials { user: None, password: password.clone() }),
+        [user, password] => {
+            Ok(Credentials { user: Some(user.clone()), password: password.clone() })
+        }
         _ => Err(CommandError::Syntax),
     }
 }
@@ -34,7 +70,7 @@ pub(super) fn auth(args: &[Bytes]) -> Result<Local, CommandError> {
 /// `HELLO [version [AUTH user password] [SETNAME name]]`.
 pub(super) fn hello(args: &[Bytes]) -> Result<Local, CommandError> {
     let [version, options @ ..] = args else {
-        return Ok(Local::Hello { protocol: None, name: None });
+        return Ok(Local::Hello { protocol: None, name: None, auth: None });
     };
     let protocol = match parse_i64(version) {
         Some(2) => Protocol::Resp2,
@@ -42,13 +78,13 @@ pub(super) fn hello(args: &[Bytes]) -> Result<Local, CommandError> {
         Some(_) => return Err(CommandError::ProtocolVersion),
         None => return Err(CommandError::ProtocolNumber),
     };
-    let mut name = None;
+    let (mut name, mut given) = (None, None);
     let mut rest = options;
     loop {
         rest = match rest {
-            [] => return Ok(Local::Hello { protocol: Some(protocol), name }),
+            [] => return Ok(Local::Hello { protocol: Some(protocol), name, auth: given }),
             [option, user, password, behind @ ..] if option.eq_ignore_ascii_case(b"auth") => {
-                auth(&[user.clone(), password.clone()])?;
+                given = Some(auth(&[user.clone(), password.clone()])?);
                 behind
             }
             [option, wanted, behind @ ..] if option.eq_ignore_ascii_case(b"setname") => {
@@ -169,7 +205,7 @@ fn client_kill(args: &[Bytes]) -> Result<Local, CommandError> {
         match &lower(option)[..] {
             b"id" => kill.add_id(value)?,
             b"addr" => kill.address = kill.address.or(Some(value.clone())),
-            b"user" if &value[..] == b"default" => {}
+            b"user" => kill.user = Some(value.clone()),
             b"type" => kill.set_type(value)?,
             b"skipme" if value.eq_ignore_ascii_case(b"yes") => kill.skips_me = true,
             b"skipme" if value.eq_ignore_ascii_case(b"no") => kill.skips_me = false,

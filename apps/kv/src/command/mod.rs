@@ -8,6 +8,7 @@ mod codec;
 mod decimal;
 mod error;
 mod local;
+mod needs;
 mod notifications;
 mod object;
 mod options;
@@ -27,11 +28,12 @@ use crate::resp::Protocol;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
 pub(crate) use error::{NOT_INTEGER, STRING_TOO_LONG};
+pub use local::{ClientFilter, Credentials};
 pub use notifications::Notifications;
 pub use object::ObjectField;
 pub(crate) use parse::{fits, lower};
 pub use range::{BitRange, Range};
-pub use table::{Keys, OtherTables, Spec, TABLE, find};
+pub use table::{Keys, OtherTables, Spec, TABLE, find, permission_of};
 pub use transaction::Transaction;
 
 /// A parsed command whose arguments are valid and within their limits.
@@ -380,22 +382,6 @@ pub enum PubSub {
     Patterns,
 }
 
-/// The arguments of `CLIENT LIST` and `CLIENT KILL`. A client must match all of them.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ClientFilter {
-    /// The client has one of these IDs.
-    pub ids: Option<Vec<u64>>,
-    /// Whether the client has subscriptions.
-    pub is_subscriber: Option<bool>,
-    /// The client's address and port.
-    pub address: Option<Bytes>,
-    /// Whether to spare the client that sends the command.
-    pub skips_me: bool,
-    /// Whether the command has its old form, `CLIENT KILL address`: it fails if there is no such client, and
-    /// does not return the number of clients.
-    pub is_old: bool,
-}
-
 /// A command that concerns the connection or the node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Local {
@@ -411,7 +397,11 @@ pub enum Local {
         protocol: Option<Protocol>,
         /// The client name.
         name: Option<Bytes>,
+        /// Unless they are right, nothing changes.
+        auth: Option<Credentials>,
     },
+    /// `AUTH`.
+    Auth(Credentials),
     /// `QUIT`.
     Quit,
     /// `RESET`.
@@ -464,6 +454,6 @@ pub enum Local {
     ClientSetLibraryVersion(Bytes),
     /// `CLIENT KILL`.
     ClientKill(ClientFilter),
-    /// `CLIENT NO-EVICT`, `CLIENT NO-TOUCH`, and `AUTH` for the user `default`: accepted, but without effect.
+    /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`: accepted, but without effect.
     ClientAccepted,
 }

@@ -62,7 +62,7 @@ pub(crate) fn fits(words: usize, bytes: usize) -> bool {
 fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
     Ok(match spec.id {
         Name::Append => Write::Append { key: key(&args[0])?, tail: value(&args[1])? }.into(),
-        Name::Auth => local::auth(args)?.into(),
+        Name::Auth => Local::Auth(local::auth(args)?).into(),
         Name::BitCount => strings::bit_count(args)?.into(),
         Name::BitPos => strings::bit_pos(args)?.into(),
         Name::Client => local::client(&args[0], &args[1..])?.into(),

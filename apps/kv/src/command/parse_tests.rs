@@ -61,7 +61,6 @@ fn errors_are_those_of_redis() {
         ("hello 4", "NOPROTO unsupported protocol version"),
         ("hello x", "ERR Protocol version is not an integer or out of range"),
         ("hello 2 foo", "ERR Syntax error in HELLO option 'foo'"),
-        ("hello 2 auth a b", "WRONGPASS invalid username-password pair or user is disabled."),
         ("client no-evict maybe", "ERR syntax error"),
         ("setex a 0 b", "ERR invalid expire time in 'setex' command"),
         ("msetnx a 1 b", "ERR wrong number of arguments for 'msetnx' command"),

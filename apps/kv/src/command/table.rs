@@ -1,5 +1,7 @@
 //! The table of commands: their names, arity, and the metadata that `COMMAND` returns.
 
+use acl::Permission;
+
 /// Identifies a command. The commands of the store are in alphabetical order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Name {
@@ -191,6 +193,8 @@ pub struct Spec {
     pub since: &'static str,
     /// A short description.
     pub summary: &'static str,
+    /// What a user needs for it, beside rights to its keys.
+    pub permission: Permission,
 }
 
 impl Spec {
@@ -198,12 +202,17 @@ impl Spec {
     pub const fn of_service(
         name: &'static str,
         arity: i64,
-        is_write: bool,
+        permission: Permission,
         (group, summary): (&'static str, &'static str),
     ) -> Spec {
-        let flags = if is_write { WRITE_SLOW } else { READ_SLOW };
+        let flags = if permission.is_change { WRITE_SLOW } else { READ_SLOW };
         let (id, keys, since) = (Name::Service, Keys::None, "7.0.0");
-        Spec { id, name, arity, flags, keys, group, since, summary }
+        Spec { id, name, arity, flags, keys, group, since, summary, permission }
+    }
+
+    /// Whether a client may send it before it has authenticated.
+    pub(crate) fn is_for_anybody(&self) -> bool {
+        matches!(self.id, Name::Auth | Name::Hello | Name::Quit | Name::Reset)
     }
 
     /// Whether the command changes data.
@@ -226,7 +235,8 @@ const fn row(
     keys: Keys,
     (group, since, summary): (&'static str, &'static str, &'static str),
 ) -> Spec {
-    Spec { id, name, arity, flags, keys, group, since, summary }
+    let permission = super::needs::of_row(name, flags, group);
+    Spec { id, name, arity, flags, keys, group, since, summary, permission }
 }
 
 const READ: &[&str] = &["readonly", "fast"];
@@ -399,6 +409,18 @@ pub static TABLE: &[Spec] = &[
         ("transactions", "2.2.0", "Watch keys, on which the next transaction depends")),
 ];
 
+/// The permission for the command of the store with this name.
+///
+/// # Panics
+/// If there is none, which in a constant fails the build.
+pub const fn permission_of(name: &str) -> Permission {
+    let mut at = 0;
+    while !TABLE[at].name.eq_ignore_ascii_case(name) {
+        at += 1;
+    }
+    TABLE[at].permission
+}
+
 /// The command tables of other services.
 pub type OtherTables = &'static [&'static [Spec]];
 
@@ -434,7 +456,8 @@ mod tests {
 
     #[test]
     fn commands_of_other_services_are_found_too() {
-        const OTHERS: OtherTables = &[&[], &[Spec::of_service("x.add", 2, true, ("x", "adds"))]];
+        const OTHERS: OtherTables =
+            &[&[], &[Spec::of_service("x.add", 2, acl::Area::Mesh.change(), ("x", "adds"))]];
         let add = find(b"X.Add", OTHERS).unwrap();
         assert!(add.name == "x.add" && add.is_write());
         assert!(!find(b"get", OTHERS).unwrap().is_write());

@@ -125,6 +125,25 @@ impl KvMachine {
         }
     }
 
+    /// Releases the keys of a list that are not wanted.
+    pub(crate) fn retain_keys(
+        &mut self,
+        mut answer: Answer,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+    ) -> Answer {
+        let (Answer::List(list), mut key) = (&mut answer, Vec::new()) else { return answer };
+        list.items.retain(|item| {
+            let Some(item) = item else { return false };
+            self.keyspace.cells().copy_key(item.item, &mut key);
+            let stays = is_wanted(&key);
+            if !stays {
+                self.keyspace.unpin(item.item);
+            }
+            stays
+        });
+        answer
+    }
+
     /// Releases an answer and returns it as a reply with copies of all keys and values.
     pub fn resolve(&mut self, answer: Answer) -> Reply {
         let copy = |item: &Pinned, field| {

@@ -38,8 +38,10 @@ mod walk;
 mod write;
 
 use alloc::collections::TryReserveError;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use acl::{Grant, Policy};
 use base::{LogIndex, limits};
 use bytes::Bytes;
 pub use sessions::{Draft, Entry, Order, PREFIX_BYTES, Request, RequestId, Settings, Stamp};
@@ -59,7 +61,7 @@ use keyspace::{ENTRY_CELLS_MAX, Keyspace};
 pub use restore::{Restore, RestoreError};
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
-pub(crate) use write::OUT_OF_MEMORY;
+pub(crate) use write::{OUT_OF_MEMORY, REVOKED};
 
 /// Memory for applying one entry, in bytes. It is needed in addition to the memory for data.
 pub const RESERVE_BYTES: usize = ENTRY_CELLS_MAX * CELL_BYTES;
@@ -116,8 +118,10 @@ pub enum Outcome {
 pub enum Decision {
     /// It has executed the command, with this reply.
     Reply(Reply),
+    /// The same, and this is the policy from now on.
+    Policy(Reply, Arc<Policy>),
     /// The command is this write to the store.
-    Write(Write),
+    Write(Grant, Write),
 }
 
 impl From<Reply> for Decision {
@@ -151,6 +155,8 @@ pub struct KvMachine {
     settings: Settings,
     /// A further limit for the data, in cells.
     ceiling: usize,
+    /// Another state machine owns it.
+    policy: Arc<Policy>,
     keyspace: Keyspace,
     history: History,
     /// The events of the entry that is being applied, if somebody listens.
@@ -189,6 +195,7 @@ impl KvMachine {
             applied: LogIndex(0),
             settings: Settings::default(),
             ceiling: usize::MAX,
+            policy: Arc::default(),
             keyspace: Keyspace::new(bytes / CELL_BYTES)?,
             history: History::default(),
             events: None,
@@ -264,7 +271,8 @@ impl KvMachine {
         let Ok((stamp, request)) = entry else { return self.refuse_malformed() };
         self.advance_clock(stamp);
         let Some((request, write)) = request else { return Applied::TICK };
-        self.apply_request(&request, |machine| machine.execute(&write))
+        let grant = Write::split_grant(&request.command).0;
+        self.apply_request(&request, |machine| machine.execute_granted(grant, &write))
     }
 
     /// Applies the entry at `index`, which belongs to another state machine. `execute` gets the time of the
@@ -286,7 +294,11 @@ impl KvMachine {
         self.apply_request(&request, |machine| {
             match execute(machine.clock_ms(), index, &request.command).into() {
                 Decision::Reply(reply) => reply.into(),
-                Decision::Write(write) => machine.execute(&write),
+                Decision::Policy(reply, policy) => {
+                    machine.policy = policy;
+                    reply.into()
+                }
+                Decision::Write(grant, write) => machine.execute_granted(grant, &write),
             }
         })
     }

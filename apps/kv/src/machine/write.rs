@@ -1,11 +1,12 @@
 //! Execution of writes.
 
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use acl::{Grant, Policy};
 use base::limits;
 use bytes::Bytes;
-use sessions::Draft;
 
 use super::answer::Answer;
 use super::cells::CellId;
@@ -23,6 +24,11 @@ use crate::resp::{Reply, parse_i64};
 pub const OUT_OF_MEMORY: Reply =
     Reply::error("OOM command not allowed when used memory > 'maxmemory'.");
 
+/// The reply to a command whose user has lost a right since it was allowed.
+pub const REVOKED: Reply = Reply::error(
+    "TRYAGAIN the permissions of this user have just changed: the command was not executed",
+);
+
 const OVERFLOW: Reply = Reply::error("ERR increment or decrement would overflow");
 const NEEDS_UPGRADE: Reply = Reply::error(
     "ERR some members of the cluster do not support this command: upgrade all of them first",
@@ -30,14 +36,25 @@ const NEEDS_UPGRADE: Reply = Reply::error(
 /// Maximum length of an integer in decimal.
 const NUMBER_MAX_BYTES: usize = 20;
 
-impl From<&Write> for Draft {
-    /// Encodes the write as a command for the log.
-    fn from(write: &Write) -> Draft {
-        Draft::new(write.encoded_length(), |bytes| write.encode(bytes))
-    }
-}
-
 impl KvMachine {
+    /// The users.
+    #[inline]
+    pub fn policy(&self) -> &Arc<Policy> {
+        &self.policy
+    }
+
+    /// Sets the users after a restore. They decide which writes are executed.
+    pub fn set_policy(&mut self, policy: Arc<Policy>) {
+        self.policy = policy;
+    }
+
+    /// Executes a write, unless the policy no longer allows it.
+    #[inline]
+    pub(super) fn execute_granted(&mut self, grant: Grant, write: &Write) -> Answer {
+        let is_allowed = self.policy.honours(grant);
+        if is_allowed { self.execute(write) } else { REVOKED.into() }
+    }
+
     /// Executes a write at the current time of the cluster's clock.
     pub(super) fn execute(&mut self, write: &Write) -> Answer {
         if let Some(reply) = self.refusal_of(write) {

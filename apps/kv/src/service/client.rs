@@ -11,6 +11,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use acl::Login;
 use base::{Instant, LogIndex, limits};
 use bytes::Bytes;
 
@@ -102,6 +103,12 @@ pub enum Phase {
 pub struct Client {
     /// How the client is connected.
     pub origin: Origin,
+    /// Who it is.
+    pub login: Login,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// Whether it has sent a command.
+    pub has_spoken: bool,
     /// The client's name, its library and the version of that, separated by spaces. Initially empty.
     pub labels: Box<[u8]>,
     /// The protocol of the reply to the next command.
@@ -141,12 +148,13 @@ pub struct Client {
 }
 
 // A node may have ten thousand idle clients.
-const _: () = assert!(size_of::<Client>() <= 304);
+const _: () = assert!(size_of::<Client>() <= 312);
 
 impl Client {
     /// Creates a client that connects at `now`.
     pub fn new(origin: Origin, now: Instant) -> Client {
-        Client { origin, opened_at: now, active_at: now, moved_at: now, ..Client::default() }
+        let login = if origin == Origin::Internal { Login::SYSTEM } else { Login::ANONYMOUS };
+        Client { origin, login, opened_at: now, active_at: now, moved_at: now, ..Client::default() }
     }
 
     /// Whether the client's next command would be accepted.
@@ -369,6 +377,9 @@ impl Local {
         match self {
             Local::Publish(message) => message.channel.len() + message.text.len(),
             Local::Subscribe(change) => size_of_words(&change.names),
+            Local::Auth(given) | Local::Hello { auth: Some(given), .. } => {
+                given.password.len() + given.user.as_ref().map_or(0, Bytes::len)
+            }
             Local::ConfigGet(patterns) => size_of_words(patterns),
             _ => 0,
         }

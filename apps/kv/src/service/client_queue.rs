@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::client::{Answerable, Origin, Phase, Slot, State};
 use super::{ClientId, KvService, Output, Question, SubmitError, Token};
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
-use crate::machine::{Answer, Draft, OUT_OF_MEMORY};
+use crate::machine::{Answer, OUT_OF_MEMORY, REVOKED};
 use crate::resp::Reply;
 use crate::{KvMachine, Mutant};
 
@@ -65,6 +65,8 @@ impl KvService {
             Command::Local(
                 local @ (Local::Subscribe(_) | Local::Publish(_) | Local::ConfigGet(_)),
             ) => State::Deferred(local),
+            // Earlier commands are executed with the rights by which they were allowed.
+            Command::Local(local) if local.changes_login() => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local),
             Command::Read(read) => State::ReadToStart(read),
             Command::Write(write) => self.admit_write(client, &write),
@@ -119,9 +121,10 @@ impl KvService {
     /// do.
     fn pass_on(&mut self, client: ClientId, command: ServiceCommand) -> State {
         let number = self.clients.get(&client).map_or(0, |known| known.next_slot());
+        let Some(caller) = self.caller_of(client) else { return State::Answered(REVOKED.into()) };
         let is_write = command.spec.is_write();
         let question = Question::new(client, number);
-        self.outputs.push_back(Output::Call { question, command });
+        self.outputs.push_back(Output::Call { question, command, caller });
         State::Elsewhere { is_write }
     }
 
@@ -150,7 +153,7 @@ impl KvService {
         if alone && self.machine.lacks_room_for(write) {
             return State::Answered(OUT_OF_MEMORY.into());
         }
-        State::WriteToStart(Draft::from(write))
+        State::WriteToStart(write.draft(self.grant_of(client)))
     }
 
     fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
@@ -213,6 +216,7 @@ impl KvService {
                 }
                 Answerable::Local(local) => {
                     self.buffered_bytes += known.buffered_bytes();
+                    let protocol = known.protocol;
                     let reply = self.execute_local(client, local);
                     // Messages may exhaust the memory, at the expense of this client.
                     match self.clients.get_mut(&client) {
@@ -220,6 +224,9 @@ impl KvService {
                         Some(_) | None => return self.observation.cancel(token),
                     }
                     self.buffered_bytes -= known.buffered_bytes();
+                    if known.protocol != protocol {
+                        known.replies.switch(known.protocol);
+                    }
                     reply.into()
                 }
                 Answerable::Read(Read::Watch(keys)) => known.watch(&self.machine, &keys).into(),
@@ -230,7 +237,8 @@ impl KvService {
                 }
                 Answerable::Read(read) => {
                     *budget = budget.saturating_sub(read.cost());
-                    let answer = self.machine.read(&read, self.coordinator.now_ms(self.now));
+                    let answer =
+                        self.machine.read_as(known.login, &read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(&read, &answer);
                     answer
                 }

@@ -70,13 +70,17 @@ impl KvService {
         Reply::Ok
     }
 
-    /// Forgets a client's name, protocol, transaction and subscriptions.
+    /// Forgets a client's user, name, protocol, transaction and subscriptions.
     pub(super) fn reset(&mut self, id: ClientId) {
         self.take_transaction(id);
         self.unwatch(id);
         self.unsubscribe_all(id);
         self.set_label(id, Label::Name, b"");
-        self.client(id).protocol = Protocol::default();
+        let client = self.client(id);
+        client.protocol = Protocol::default();
+        if client.origin != Origin::Internal {
+            client.login = acl::Login::ANONYMOUS;
+        }
     }
 
     /// The connections that match, for a command of the client `own`.
@@ -86,6 +90,7 @@ impl KvService {
             let Origin::Connection(address) = client.origin else { return false };
             filter.is_subscriber != Some(client.topics.is_empty())
                 && filter.address.as_ref().is_none_or(|text| is_address(text, address))
+                && filter.user.as_ref().is_none_or(|name| name == self.user_name(client))
                 && !(filter.skips_me && id == own)
         };
         let Some(ids) = &filter.ids else { return self.find_clients(&matches) };
@@ -130,6 +135,10 @@ impl KvService {
         Reply::Text(lines.into())
     }
 
+    fn user_name(&self, client: &Client) -> &str {
+        self.machine.policy().user(client.login).map_or(acl::DEFAULT, |user| &user.name)
+    }
+
     fn describe(&self, id: ClientId, client: &Client, lines: &mut String) {
         let address: &dyn Display = match &client.origin {
             Origin::Connection(address) => address,
@@ -144,7 +153,7 @@ impl KvService {
         writeln!(
             lines,
             "id={} addr={address} name={} age={} idle={} flags={flags} db=0 sub={} psub={patterns} multi={} \
-             qbuf={} qbuf-free=0 argv-mem=0 obl=0 oll={} omem={} tot-mem={} events=r cmd=NULL user=default \
+             qbuf={} qbuf-free=0 argv-mem=0 obl=0 oll={} omem={} tot-mem={} events=r cmd=NULL user={} \
              resp={} lib-name={} lib-ver={}",
             id.0,
             client.label(Label::Name),
@@ -156,6 +165,7 @@ impl KvService {
             client.slots.len() + client.replies.len(),
             client.replies.size_bytes(),
             client.buffered_bytes(),
+            self.user_name(client),
             client.protocol.number(),
             client.label(Label::Library),
             client.label(Label::Version),

@@ -56,7 +56,11 @@ impl KvService {
             Local::Ping(None) => Reply::Simple("PONG"),
             Local::Ping(Some(text)) | Local::Echo(text) => Reply::Bulk(text),
             Local::Select | Local::ClientAccepted => Reply::Ok,
-            Local::Hello { protocol, name } => {
+            Local::Auth(given) => self.authenticate(id, &given).err().unwrap_or(Reply::Ok),
+            Local::Hello { protocol, name, auth } => {
+                if let Some(Err(error)) = auth.map(|given| self.authenticate(id, &given)) {
+                    return error;
+                }
                 if let Some(name) = name {
                     self.set_label(id, Label::Name, &name);
                 }
@@ -80,9 +84,9 @@ impl KvService {
                 self.unwatch(id);
                 Reply::Ok
             }
-            Local::PubSub(question) => self.show_subscriptions(&question),
+            Local::PubSub(question) => self.show_subscriptions(id, &question),
             Local::Subscribe(change) => self.subscribe(id, change),
-            Local::Publish(message) => self.publish(&message),
+            Local::Publish(message) => self.publish(id, &message),
             Local::Exec => unreachable!("a transaction is a write"),
             Local::CommandKeys(words) => commands::keys(&words, self.other_commands),
             Local::Commands => commands::info(&[], self.other_commands),

@@ -9,6 +9,7 @@
 //!
 //! **Other state machines** of the node share the log and the sessions: see [`KvService::proposals`].
 
+mod access;
 mod client;
 mod client_queue;
 mod commands;
@@ -107,6 +108,8 @@ pub enum Output {
         question: Question,
         /// The command.
         command: ServiceCommand,
+        /// The user of the client.
+        caller: acl::Caller,
     },
     /// The next reply to an internal client.
     Reply {
@@ -198,6 +201,7 @@ pub struct KvService {
     buffered_bytes: usize,
     memory: Memory,
     observation: Observation,
+    admission: access::Admission,
 }
 
 impl KvService {
@@ -243,6 +247,7 @@ impl KvService {
             buffered_bytes: 0,
             memory: Memory::new(memory),
             observation: Observation::default(),
+            admission: access::Admission::default(),
         }
     }
 
@@ -283,7 +288,8 @@ impl KvService {
         self.admit(client, Origin::Connection(address), now);
     }
 
-    /// Adds a client within this node, such as the shell.
+    /// Adds a client within this node, such as the shell. No policy restricts it, except in
+    /// [`submit_as`](Self::submit_as).
     ///
     /// # Panics
     /// If the ID is in use.

@@ -39,6 +39,7 @@ impl KvService {
         let Some(known) = self.clients.get(&client).filter(|known| known.weight.reads > 0) else {
             return;
         };
+        let login = known.login;
         for number in known.first_slot..write {
             let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number))
             else {
@@ -48,7 +49,8 @@ impl KvService {
                 // The entry is out of order, and will have no effect.
                 State::Writing { .. } => return,
                 State::Reading(read) | State::Confirmed(read) => {
-                    let answer = self.machine.read(read, self.coordinator.now_ms(self.now));
+                    let answer =
+                        self.machine.read_as(login, read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(read, &answer);
                     self.end_read(client, number, answer);
                 }
@@ -73,7 +75,12 @@ impl KvService {
         }
     }
 
-    fn end_read(&mut self, client: ClientId, number: u64, answer: crate::machine::Answer) {
+    pub(super) fn end_read(
+        &mut self,
+        client: ClientId,
+        number: u64,
+        answer: crate::machine::Answer,
+    ) {
         if let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number)) {
             self.deadlines.remove(&(slot.deadline.as_nanos(), client, number));
         }

@@ -3,7 +3,8 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use acl::Grant;
+use base::codec::{Codec, DecodeError, Reader, Writer};
 use base::limits;
 use bytes::Bytes;
 
@@ -43,9 +44,10 @@ pub(super) fn only_subscriptions(name: &[u8]) -> Reply {
 
 impl KvService {
     /// `PUBLISH`. Returns the number of subscribers on this node.
-    pub(super) fn publish(&mut self, Message { channel, text }: &Message) -> Reply {
-        let mut bytes = Vec::with_capacity(9 + channel.len() + text.len());
+    pub(super) fn publish(&mut self, id: ClientId, Message { channel, text }: &Message) -> Reply {
+        let mut bytes = Vec::with_capacity(17 + channel.len() + text.len());
         Writer::new(&mut bytes).u8(PUBLISH).length_prefixed(channel).length_prefixed(text);
+        self.grant_of(id).iter().for_each(|grant| grant.write(&mut Writer::new(&mut bytes)));
         self.outputs.push_back(Output::Broadcast { bytes: bytes.into() });
         Reply::count(self.deliver(channel, text))
     }
@@ -58,8 +60,15 @@ impl KvService {
         }
         let channel = message.slice_ref(reader.length_prefixed(limits::KEY_MAX_BYTES)?);
         let text = message.slice_ref(reader.length_prefixed(limits::VALUE_MAX_BYTES)?);
-        reader.finish()?;
-        self.deliver(&channel, &text);
+        // The sender's node may not know yet that its user has lost a right.
+        let grant = if reader.remaining() > 0 {
+            Grant::from_bytes(reader.rest())?
+        } else {
+            Grant::default()
+        };
+        if self.machine.policy().honours(grant) {
+            self.deliver(&channel, &text);
+        }
         Ok(true)
     }
 
@@ -89,6 +98,9 @@ impl KvService {
     ) -> usize {
         let (mut cursor, mut receivers) = (Cursor::at(position), 0);
         while let Some((_, client, _)) = cursor.next(&self.subscribers) {
+            if !self.machine.shows(self.clients[&client].login, channel, Some(text)) {
+                continue;
+            }
             let mut parts = Vec::with_capacity(3 + usize::from(pattern.is_some()));
             parts.push(Reply::text(if pattern.is_some() { "pmessage" } else { "message" }));
             for part in [pattern, Some(channel), Some(text)].into_iter().flatten() {

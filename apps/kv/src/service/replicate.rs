@@ -235,7 +235,11 @@ impl KvService {
     ) {
         self.now = self.now.max(now);
         self.listen();
+        let before = self.machine.policy().clone();
         let applied = self.machine.apply_named(index, payload, execute);
+        if self.machine.policy().revision() != before.revision() {
+            self.enforce(&before);
+        }
         self.take_applied(applied);
         self.settle_down(now);
     }

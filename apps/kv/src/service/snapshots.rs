@@ -14,7 +14,8 @@ impl KvService {
     }
 
     /// Completes the restore. This is transparent to clients: a pending write is answered if the snapshot
-    /// includes it, and sent again otherwise.
+    /// includes it, and sent again otherwise. Clients are served again by [`set_policy`](Self::set_policy),
+    /// which must follow.
     ///
     /// # Errors
     /// If the snapshot is incomplete. The service then has no usable data.
@@ -36,7 +37,6 @@ impl KvService {
                 self.listed.push_back(*id);
             }
         }
-        self.settle_down(now);
         Ok(restored)
     }
 }

@@ -121,7 +121,7 @@ impl KvService {
     }
 
     /// `PUBSUB`: the subscriptions on this node.
-    pub(super) fn show_subscriptions(&self, question: &PubSub) -> Reply {
+    pub(super) fn show_subscriptions(&self, id: ClientId, question: &PubSub) -> Reply {
         let mut replies = Vec::new();
         match question {
             PubSub::Channels(pattern) => {
@@ -130,7 +130,9 @@ impl KvService {
                 while let Some(entry) = channels.next(&self.subscribers) {
                     channels.skip_position();
                     let name = self.topic_of(entry);
-                    if matcher.matches(pattern.as_deref().unwrap_or(b"*"), name) == Ok(true) {
+                    if matcher.matches(pattern.as_deref().unwrap_or(b"*"), name) == Ok(true)
+                        && self.machine.shows(self.clients[&id].login, name, None)
+                    {
                         replies.push(Reply::Bulk(name.clone()));
                     }
                 }

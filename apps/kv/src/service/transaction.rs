@@ -53,6 +53,9 @@ impl KvService {
         let is_restricted = known.is_some_and(|client| client.is_restricted());
         let spec = words.first().and_then(|name| find(name, self.other_commands));
         let parsed = Command::parse_as(spec, &words);
+        if let Some(reply) = spec.and_then(|spec| self.denial(client, spec, parsed.as_ref().ok())) {
+            return self.refuse(client, reply, now);
+        }
         let reply = match &parsed {
             Ok(command) if is_restricted && !is_for_subscribers(command) => {
                 only_subscriptions(&words[0])

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base::{Instant, LogIndex, NodeId, Term};
 use kv::command::Write;
-use kv::machine::{Draft, Order, PREFIX_BYTES, RequestId, Stamp, VERSION};
+use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp, VERSION};
 use kv::service::{ClientId, Config, Output};
 use kv::{Connection, KvService};
 
@@ -36,7 +36,7 @@ impl Store {
             Order { id: RequestId { origin: id, epoch: 1, sequence: 1 }, after: 0, low_water: 1 };
         let stamp =
             Stamp { time_ms: started_ms + AHEAD_MS, offset_ms: Some(-AHEAD_MS.cast_signed()) };
-        let entry = Draft::from(&Write::Flush).entry(order, stamp, [0; PREFIX_BYTES]);
+        let entry = Write::Flush.draft(None).entry(order, stamp, [0; PREFIX_BYTES]);
         service.handle_applied(LogIndex(2), &entry.slice(PREFIX_BYTES..), now);
         service.handle_leader(Some(id), Term(1), now);
         let address = "10.0.2.2:40000".parse().unwrap();

@@ -26,6 +26,10 @@ struct Document {
     ports: Vec<u16>,
     check: Option<HealthCheck>,
     without_majority: WithoutMajority,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    secrets: Vec<Name>,
     replicas: u16,
     update: Update,
     priority: u16,
@@ -88,6 +92,8 @@ impl Document {
             ports: template.ports,
             check: template.check,
             without_majority: template.without_majority,
+            user: template.user,
+            secrets: template.secrets,
             replicas: policy.replicas,
             update: Update { deadline_ms, min_healthy_ms, drain_ms, surge, unavailable },
             priority: policy.priority,
@@ -137,6 +143,8 @@ impl Document {
             ports,
             check,
             without_majority: self.without_majority,
+            user: self.user,
+            secrets: self.secrets,
         }
     }
 }

@@ -62,15 +62,24 @@ pub struct Template {
     pub check: Option<HealthCheck>,
     /// What happens while its node cannot reach a majority.
     pub without_majority: WithoutMajority,
+    /// The user whose keys it has, if not `default`.
+    pub user: Option<String>,
+    /// The secrets that it has as files.
+    pub secrets: Vec<crate::Name>,
 }
 
 // Extensions are flags in the byte of the restart policy, so a template without them keeps its released form.
 const KEEPS_RUNNING: u8 = 0x80;
 const HAS_RESTART_AFTER: u8 = 0x40;
+const HAS_IDENTITY: u8 = 0x20;
 
 impl Template {
     pub(crate) fn keeps_running(&self) -> bool {
         self.without_majority == WithoutMajority::KeepRunning
+    }
+
+    pub(crate) fn has_identity(&self) -> bool {
+        self.user.is_some() || !self.secrets.is_empty()
     }
 
     pub(crate) fn restart_after(&self) -> Option<u16> {
@@ -85,22 +94,31 @@ impl Codec for Template {
         self.resources.write(writer);
         self.constraints.write(writer);
         let flags = u8::from(self.keeps_running()) * KEEPS_RUNNING
-            + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER;
+            + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER
+            + u8::from(self.has_identity()) * HAS_IDENTITY;
         self.ports.write(writer.u8(self.restart as u8 | flags));
         self.check.write(writer);
         self.restart_after().iter().for_each(|count| count.write(writer));
+        if self.has_identity() {
+            self.user.write(writer);
+            self.secrets.write(writer);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Decoded<Template> {
         let (arguments, environment) = (Codec::read(reader)?, Codec::read(reader)?);
         let (resources, constraints) = (Codec::read(reader)?, Codec::read(reader)?);
         let flags = reader.u8()?;
-        let restart = Codec::from_bytes(&[flags & !(KEEPS_RUNNING | HAS_RESTART_AFTER)])?;
+        let restart =
+            Codec::from_bytes(&[flags & !(KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY)])?;
         let (ports, mut check) = (Codec::read(reader)?, Option::<HealthCheck>::read(reader)?);
         if flags & HAS_RESTART_AFTER != 0 {
             ensure(check.is_some())?;
             check.get_or_insert_default().restart_after = Some(reader.u16()?);
         }
+        let (user, secrets): (Option<String>, Vec<_>) =
+            if flags & HAS_IDENTITY == 0 { Default::default() } else { Codec::read(reader)? };
+        ensure((flags & HAS_IDENTITY == 0) == (user.is_none() && secrets.is_empty()))?;
         let without_majority = match flags & KEEPS_RUNNING {
             0 => WithoutMajority::Stop,
             _ => WithoutMajority::KeepRunning,
@@ -114,6 +132,8 @@ impl Codec for Template {
             ports,
             check,
             without_majority,
+            user,
+            secrets,
         })
     }
 }
@@ -129,6 +149,8 @@ impl Default for Template {
             ports: alloc::vec![80],
             check: None,
             without_majority: WithoutMajority::Stop,
+            user: None,
+            secrets: Vec::new(),
         }
     }
 }

@@ -75,6 +75,7 @@ impl Template {
     fn validate_texts(&self) -> Result<(), SpecError> {
         entries("arguments", self.arguments.len(), SCHED_LIST_MAX)?;
         entries("environment", self.environment.len(), SCHED_LIST_MAX)?;
+        entries("secrets", self.secrets.len(), SCHED_LIST_MAX)?;
         let mut total = 0;
         let mut check = |field: &str, text: &str| {
             total += text.len();
@@ -89,6 +90,15 @@ impl Template {
         };
         for (index, argument) in self.arguments.iter().enumerate() {
             check(&format!("arguments[{index}]"), argument)?;
+        }
+        // These count with the lengths in front of them, so that no template is larger than before.
+        if self.has_identity() {
+            check("user", &format!("{:9}{}", "", self.user.as_deref().unwrap_or_default()))?;
+        }
+        for (index, name) in self.secrets.iter().enumerate() {
+            let field = format!("secrets[{index}]");
+            reject(self.secrets[..index].contains(name), &field, "appears twice")?;
+            check(&field, &format!(" {name}"))?;
         }
         let mut previous = "";
         for (name, value) in &self.environment {

@@ -30,6 +30,7 @@ impl Command {
             Command::PutImage { size_bytes: ..=SMALL_IMAGE_MAX_BYTES, .. } => None,
             Command::PutImage { .. } | Command::PutLargeImage { .. } => Some("large images"),
             Command::PutContainer { specification: it, .. } => match it.policy.strategy {
+                _ if it.template.has_identity() => self.identity_extension(),
                 _ if it.template.keeps_running() => Some("without_majority"),
                 _ if it.template.restart_after().is_some() => Some("check.restart_after"),
                 strategy => (strategy == SchedulingStrategy::Spread).then_some("spreading"),
@@ -44,6 +45,12 @@ impl Command {
             Command::Plan { steps, .. } => steps.iter().any(is_new_step).then_some(OTHER),
             _ => None,
         }
+    }
+
+    /// The same for what needs a later version than the other extensions.
+    pub fn identity_extension(&self) -> Option<&'static str> {
+        let has_it = matches!(self, Command::PutContainer { specification: it, .. } if it.template.has_identity());
+        has_it.then_some("users and secrets")
     }
 
     /// What to propose instead while some members lack extensions, so that what has worked keeps working.

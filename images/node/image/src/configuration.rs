@@ -26,8 +26,7 @@ pub fn settings(user_data: &[UserData]) -> Settings {
     let mut layers: Vec<&str> = user_data.iter().map(|it| it.settings.as_str()).collect();
     layers.retain(|layer| layer.contains("coterie."));
     if !layers.is_empty() {
-        // User data stays the same at every start, so it cannot allow that for the first one alone.
-        layers.insert(0, "coterie.format=yes");
+        layers.insert(0, UserData::DEFAULTS);
     } else if bootdisk::Start::of(line).is_some() && !line.contains("coterie.id=") {
         refuse(Exit::Settings, &NO_SETTINGS);
     }
@@ -66,10 +65,14 @@ pub fn identity(settings: &Settings, user_data: Vec<UserData>) -> Option<Identit
 
 /// The key of the node's links, if it has one.
 #[optimize(size)]
-pub fn link_key(settings: &Settings) -> Option<LinkKey> {
+pub fn link_key(settings: &Settings, user_data: &mut [UserData]) -> Option<LinkKey> {
     let mut file = [0; LinkKey::FILE_BYTES];
+    let mut given = user_data.iter_mut().rev().find_map(|it| it.link_key.take());
     // A file that is too long is as wrong as an empty one.
-    let length = firmware::read_file(LINK_KEY_FILE, &mut file).unwrap_or(Some(0))?;
-    let key = LinkKey::take((settings.cluster, settings.id), &mut file[..length]);
+    let file = match firmware::read_file(LINK_KEY_FILE, &mut file).unwrap_or(Some(0)) {
+        Some(length) => &mut file[..length],
+        None => &mut given.as_mut()?[..],
+    };
+    let key = LinkKey::take((settings.cluster, settings.id), file);
     Some(key.unwrap_or_else(|error| refuse(Exit::Settings, &error)))
 }

@@ -128,8 +128,8 @@ fn equip<T: Transport>(
     let mut survey =
         Survey::of(disks, &blocks, &mut |bytes| platform::devices::cut(&mut arena, bytes));
     let mut settings = configuration::settings(&survey.user_data);
+    let link_key = configuration::link_key(&settings, &mut survey.user_data);
     let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
-    let link_key = configuration::link_key(&settings);
     // 512 packet buffers of one page each, and more for longer rings.
     let packets = pool(&mut arena, packet_buffers(settings.ring_size), PAGE_BYTES);
     let volumes = Hardware::volume_buffers(identity.is_some());

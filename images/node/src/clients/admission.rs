@@ -34,6 +34,10 @@ const NO_CLIENTS: Shortage = (
     "clients are refused, because there are too many; close idle connections, use other nodes too, or give \
      this node more memory",
 );
+pub(super) const NO_SESSIONS: Shortage = (
+    "tls_memory",
+    "connections are closed, because TLS is out of memory; use other nodes too, or give this node more memory",
+);
 const NO_OUTGOING: Shortage = (
     "outgoing_connections",
     "the node cannot open more connections; use other nodes too, or give this node more memory",
@@ -51,6 +55,10 @@ pub(super) struct Shares {
 }
 
 impl Shares {
+    pub(super) fn note_shortage(&mut self, shortage: Shortage) {
+        self.shortage = Some(shortage);
+    }
+
     pub(super) fn opened_by(&self, service: &Definition) -> usize {
         self.opened[index_of(service)]
     }
@@ -80,6 +88,7 @@ impl Clients {
     /// The memory of all connections and their buffers.
     pub(super) fn connection_bytes(&self) -> usize {
         bytes_of(self.usage()).saturating_sub(self.of_services() * FRONT_BYTES)
+            + self.session_bytes()
     }
 
     /// The number of clients that are being served.
@@ -199,6 +208,7 @@ impl Clients {
         } else {
             let id = self.next_id();
             self.keys.insert(id, socket);
+            stack_mut(&mut self.stacks, socket.0).into_iter().for_each(|it| it.allow_tls(socket.1));
             match port {
                 HTTP_PORT => Client::Http(Box::new(HttpClient::open(id, kv, now))),
                 _ => Client::Resp(id, Box::new(Connection::open(id, address, kv, now))),
@@ -225,7 +235,9 @@ impl Clients {
     /// A connection is closed.
     pub(super) fn forget(&mut self, socket: ConnectionKey, kv: &mut KvService, now: Instant) {
         self.shares.reserved.retain(|it| it.0 != socket);
-        match self.connections.remove(&socket) {
+        let client = self.connections.remove(&socket);
+        client.iter().for_each(|it| Clients::note_redis(&mut self.exposure, it, kv, now));
+        match client {
             Some(Client::Resp(client, connection)) => {
                 self.keys.remove(&client);
                 connection.close(kv, now);

@@ -7,7 +7,7 @@ use kv::KvService;
 use net::http::Response;
 
 use super::{Clients, ConnectionKey, stack_mut};
-use crate::web::{ReportId, Subject, Task, Watchers};
+use crate::web::{ReportId, Subject, Task, Watchers, Way};
 
 impl Clients {
     /// The streams, and the reports that they watch.
@@ -30,6 +30,19 @@ impl Clients {
         // The response to `HEAD` ends with its header.
         if !self.http_mut(socket).is_some_and(|client| client.has_events()) {
             self.pages.watchers.close(socket);
+        }
+    }
+
+    /// Follows the users, and ends the streams of those who may have lost a right.
+    pub(crate) fn set_policy(&mut self, policy: alloc::sync::Arc<acl::Policy>) {
+        let revision = core::mem::replace(&mut self.pages.gate.policy, policy.clone()).revision();
+        let is_revoked = |&Subject { login, way, .. }: &Subject| {
+            !policy.honours(acl::Grant { login, revision })
+                || policy.is_locked() && way == Way::Clear
+        };
+        for (nic, id) in self.pages.watchers.find(&is_revoked) {
+            self.pages.watchers.close((nic, id));
+            stack_mut(&mut self.stacks, nic).into_iter().for_each(|stack| stack.abort(id));
         }
     }
 

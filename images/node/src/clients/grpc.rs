@@ -101,7 +101,7 @@ impl Channel {
                 });
             }
             while let Some(event) = self.connection.poll_event() {
-                self.handle_event(event, socket, pages);
+                self.handle_event(event, socket, stack, pages);
                 has_moved = true;
             }
             self.calls.retain_mut(|call| call.advance(&mut self.connection, pages));
@@ -121,7 +121,13 @@ impl Channel {
         has_moved
     }
 
-    fn handle_event(&mut self, event: Event, (nic, id): ConnectionKey, pages: &mut Pages) {
+    fn handle_event(
+        &mut self,
+        event: Event,
+        (nic, id): ConnectionKey,
+        stack: &HostStack,
+        pages: &mut Pages,
+    ) {
         match event {
             // A number that is used again could get the response to a call that was cancelled.
             Event::Request { stream, .. } if self.last_number == NUMBER_MAX => {
@@ -133,7 +139,7 @@ impl Channel {
                 let number = self.last_number << CALL_SHIFT;
                 let mut call =
                     Call::new((nic, ConnectionId(number | id.0)), number | self.account.0, stream);
-                call.begin(&head, is_end, pages);
+                call.begin(&head, is_end, crate::web::Transport::of(stack, id), pages);
                 self.calls.push(call);
             }
             Event::Reset { stream, .. } => {

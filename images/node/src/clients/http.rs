@@ -243,7 +243,7 @@ impl HttpClient {
         self.send(stack, id, kv, now);
         if matches!(self.phase, Phase::Receiving(_)) {
             self.receive(socket, stack, pages, kv, now);
-            self.answer_expectation(pages);
+            self.answer_expectation(stack, id, pages);
             self.send(stack, id, kv, now);
         }
         pages.bytes += self.output_bytes();
@@ -358,10 +358,10 @@ impl HttpClient {
 
     /// Responds to a client that waits before it sends the body of its request: asks for the body, unless the
     /// request would be refused anyway.
-    fn answer_expectation(&mut self, pages: &mut Pages) {
+    fn answer_expectation(&mut self, stack: &HostStack, id: ConnectionId, pages: &mut Pages) {
         let Phase::Receiving(parser) = &mut self.phase else { return };
         let Some(request) = parser.take_expectation() else { return };
-        match web::refusal(request, &pages.gate) {
+        match web::refusal(request, web::Transport::of(stack, id), &pages.gate) {
             None => self.output.extend_from_slice(http::CONTINUE),
             Some(mut response) => {
                 add_fields(&mut response, &mut pages.gate.fields(request));

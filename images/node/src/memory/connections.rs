@@ -4,9 +4,9 @@ use base::limits;
 use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
 
 /// Memory for an idle connection with small buffers: in the stack, here, and in the store.
-pub(crate) const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
+pub(crate) const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 816;
 /// The part of it for Redis and HTTP. Services count their own state of a connection themselves.
-pub(crate) const FRONT_BYTES: usize = 720;
+pub(crate) const FRONT_BYTES: usize = 736;
 /// A node has memory for one outgoing connection for this many clients.
 pub(crate) const CLIENTS_PER_OUTGOING: usize = 2;
 /// It may open so many more, which displace large buffers if all clients are there too.

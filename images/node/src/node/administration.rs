@@ -21,6 +21,14 @@ impl Node {
         };
         let response = match operation {
             Operation::Report => report(&request, &self.view(&self.clients.counts(), now)),
+            Operation::Exposed => match self.state.serving() {
+                Some(kv) => Response::Report(shell::Report::Listing(self.clients.exposed(
+                    kv,
+                    &self.guard.state.policy,
+                    now,
+                ))),
+                None => Response::RESTORING,
+            },
             Operation::Trace(is_on) => {
                 self.set_trace(is_on, now);
                 Response::Done(if is_on { "trace started" } else { "trace stopped" }.into())

@@ -57,6 +57,7 @@ impl Node {
                 // The initial state is always valid.
                 let _ = self.services.restore(States::new());
                 self.limit_store();
+                self.restore_security(self.called);
             }
         }
     }
@@ -121,6 +122,7 @@ impl Node {
         }
         self.services.restore(states)?;
         self.limit_store();
+        self.restore_security(self.called);
         Ok(Progress::Restored(applied))
     }
 
@@ -224,6 +226,7 @@ impl Node {
             result.unwrap_or(Reply::Bulk(Bytes::new()).into())
         });
         self.limit_store();
+        self.follow_security(Some(index), now);
         if !is_known {
             self.refuse_to_run(format!(
                 "entry {index} is for an unknown state machine, {}",

@@ -5,6 +5,7 @@ use trace::SpanHandle;
 
 use super::console::Terminal;
 use super::{Node, Requester};
+use crate::clients::ConnectionKey;
 use crate::web::{self, Answer};
 
 /// Maximum number of HTTP requests that are started at a time …
@@ -51,6 +52,11 @@ impl Node {
         self.tell_stacks_of_room();
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = self.clients.work(kv, now);
+        while let Some(refusal) = self.state.serving_mut().and_then(|kv| kv.poll_refusal()) {
+            self.note_refusal(&refusal, now);
+        }
+        let bytes_max = self.about.memory.session_bytes_max(self.state.lent_bytes());
+        self.state.lend_session_memory(self.clients.limit_sessions(bytes_max));
         let peek = &mut |datagram: &_| {
             self.routed.iter_mut().for_each(|it| it.handle_datagram(datagram, now))
         };
@@ -78,12 +84,48 @@ impl Node {
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = true;
         let Some((id, subject)) = self.clients.poll_report(kv, now) else { return };
-        match web::answer_watchers(&subject, &self.view(&self.clients.counts(), now)) {
-            Answer::Request((service, request)) => {
-                self.request(service, Requester::Watchers(id), SpanHandle::NONE, request, now)
+        match web::answer_watchers(
+            &subject,
+            self.clients.gate(),
+            &self.view(&self.clients.counts(), now),
+        ) {
+            Answer::Request(admitted) => {
+                self.request(admitted, Requester::Watchers(id), SpanHandle::NONE, now)
             }
-            Answer::Page(response) => self.clients.watchers().handle_report(id, &response, now),
-            Answer::Events(_) | Answer::Shell(_) => unreachable!("only reports are watched"),
+            Answer::Page(response) | Answer::Refused(response, _) => {
+                self.clients.watchers().handle_report(id, &response, now)
+            }
+            Answer::Events(_) | Answer::Shell(..) => unreachable!("only reports are watched"),
+        }
+    }
+
+    fn answer_of(
+        &mut self,
+        socket: ConnectionKey,
+        request: &net::http::Request,
+        now: Instant,
+    ) -> Answer {
+        let transport = self.clients.transport(socket);
+        let answer = match self.clients.gate().admit(request, transport) {
+            Ok(visitor) => {
+                visitor
+                    .caller
+                    .iter()
+                    .for_each(|it| self.clients.note_request(transport, it.grant.login, now));
+                web::answer(
+                    request,
+                    visitor,
+                    self.clients.gate(),
+                    &self.view(&self.clients.counts(), now),
+                )
+            }
+            Err(refused) => refused.into(),
+        };
+        match answer {
+            Answer::Refused(response, refusal) => {
+                Answer::Refused(response, acl::Refusal { address: transport.address, ..refusal })
+            }
+            answer => answer,
         }
     }
 
@@ -93,21 +135,21 @@ impl Node {
             let Some((socket, request)) = self.clients.poll_request(kv, now) else { return };
             self.has_moved = true;
             let span = self.start_http_span(&request, socket);
-            match web::answer(
-                &request,
-                self.clients.gate(),
-                &self.view(&self.clients.counts(), now),
-            ) {
+            match self.answer_of(socket, &request, now) {
+                Answer::Refused(response, refusal) => {
+                    self.note_refusal(&refusal, now);
+                    self.answer_page(socket, span, response);
+                }
                 Answer::Page(response) if response.content.len() >= LONG_PAGE_BYTES => {
                     return self.answer_page(socket, span, response);
                 }
                 Answer::Page(response) => self.answer_page(socket, span, response),
-                Answer::Request((service, request)) => {
-                    self.request(service, Requester::Page(socket), span, request, now)
+                Answer::Request(admitted) => {
+                    self.request(admitted, Requester::Page(socket), span, now)
                 }
                 Answer::Events(subjects) => self.clients.answer_with_events(socket, subjects, now),
-                Answer::Shell(line) => {
-                    return self.execute_line(Terminal::Http(socket), &line, now);
+                Answer::Shell(line, caller) => {
+                    return self.execute_line(Terminal::Http(socket, caller), &line, now);
                 }
             }
         }

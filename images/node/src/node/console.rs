@@ -1,5 +1,6 @@
 //! The shell on the serial line, and over HTTP.
 
+use acl::Caller;
 use base::Instant;
 use net::http;
 use service::{Response, Stop};
@@ -15,7 +16,7 @@ use crate::traffic;
 #[derive(Debug)]
 pub(super) enum Terminal {
     Serial(Source),
-    Http(ConnectionKey),
+    Http(ConnectionKey, Caller),
 }
 
 impl Node {
@@ -54,12 +55,15 @@ impl Node {
             .map(|name| self.probe.get().start_request(&name, telemetry::SHELL, None));
         let span = span.unwrap_or_default();
         let counts = self.clients.counts();
-        let response = match commands::execute(id, arguments, &self.view(&counts, now)) {
+        let caller =
+            if let Terminal::Http(_, caller) = &terminal { caller.clone() } else { Caller::SYSTEM };
+        let response = match commands::execute(id, arguments, caller, &self.view(&counts, now)) {
             Outcome::Report(report) => Response::Report(report),
             Outcome::Usage => Response::Usage,
-            Outcome::Request(service, request) => {
+            Outcome::Denied(denied) => Response::Error(service::forbidden(denied)),
+            Outcome::Request(admitted) => {
                 let requester = Requester::Console { command: id, terminal, is_json };
-                return self.request(service, requester, span, request, now);
+                return self.request(admitted, requester, span, now);
             }
             Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
                 Ok(class) if is_json => {
@@ -83,7 +87,7 @@ impl Node {
     pub(super) fn print(&mut self, terminal: &Terminal, text: &str, status: u8) {
         match terminal {
             Terminal::Serial(source) => self.console.answer(source, text, status),
-            Terminal::Http(socket) => {
+            Terminal::Http(socket, _) => {
                 let empty = http::Response::text(if status == 0 { 200 } else { 400 }, "");
                 self.clients.answer(*socket, http::Response { content: text.into(), ..empty });
             }

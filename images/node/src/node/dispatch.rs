@@ -17,7 +17,7 @@ use super::{Node, Requester, time};
 use crate::machines::STORE;
 use crate::memory::MemoryPlan;
 use crate::output::Output;
-use crate::services::{self, SERVICES};
+use crate::services::{self, Admitted, SERVICES};
 
 impl Node {
     #[inline(never)]
@@ -56,20 +56,20 @@ impl Node {
                     kv.handle_read_failed(context, now);
                 }
             }
-            StoreOutput::Call { question, command } => {
+            StoreOutput::Call { question, command, caller } => {
                 let ServiceCommand { spec, arguments } = command;
-                let request = Request { command: spec.name, arguments };
+                let request = Request { command: spec.name, arguments, caller };
                 if let Some(service) = services::of_redis(spec) {
                     let token = self
                         .state
                         .serving_mut()
                         .map(|kv| kv.token_of(question))
                         .unwrap_or_default();
+                    let admitted = Admitted { service, request, is_change: spec.is_write() };
                     self.request(
-                        service,
+                        admitted,
                         Requester::Client(question),
                         trace::SpanHandle(token.0),
-                        request,
                         now,
                     );
                 }
@@ -197,6 +197,7 @@ impl Node {
                 .with_replayed(last.unwrap_or_default())
                 .with_prefix(NamedCommand::header(STORE))
                 .with_observer(alloc::boxed::Box::new(self.observer.clone()))
+                .with_token(self.about.settings.access.token)
                 .with_commands(&services::REDIS);
             for machine in SERVICES.iter().filter_map(|service| service.machine) {
                 kv.proposals().add_machine(NamedCommand::header(machine.id));
@@ -206,6 +207,7 @@ impl Node {
             let kv = kv.with(self.kv_mutant);
             kv
         });
+        self.begin_guarding(now);
         self.tell_agreed();
     }
 }

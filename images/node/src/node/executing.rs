@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use acl::{Caller, Grant};
 use base::{Instant, LogIndex};
 use bytes::Bytes;
 use kv::Reply;
@@ -26,6 +27,8 @@ pub(super) enum Issuer {
     Caller(Token),
     /// The service of this request.
     Request(RequestId),
+    /// The node, which then passes this request to its service.
+    Barrier(RequestId),
     /// This service, with its ticket.
     Service(&'static Definition, Ticket),
 }
@@ -42,7 +45,7 @@ impl Node {
             spec.map_or(Token::NONE, |spec| self.observer.received(client, spec, &words[1..]));
         self.executing.insert(client, Issuer::Caller(token));
         match Command::parse_among(&words, &services::REDIS) {
-            Ok(command) => self.submit(client, command, token, now),
+            Ok(command) => self.submit((client, Caller::SYSTEM.grant), command, token, now),
             Err(error) => self.finish_executing(client, error.reply(), now),
         }
         output::RequestId(client.0)
@@ -51,7 +54,7 @@ impl Node {
     /// Executes a command for a request, in place of its previous one.
     pub(super) fn execute_for(&mut self, id: RequestId, command: Command, now: Instant) {
         let Some(pending) = self.waiting.get_mut(id) else { return };
-        let token = Token(pending.span.0);
+        let (token, grant) = (Token(pending.span.0), pending.caller.grant);
         // The memory of the body passes to the write, without a moment in which another client could take it.
         let account = match (&pending.requester, &command) {
             (Requester::Page(socket), Command::Write(_)) => self.clients.account(*socket),
@@ -63,23 +66,23 @@ impl Node {
             self.stop_executing(previous, now);
         }
         self.executing.insert(client, Issuer::Request(id));
-        self.submit(client, command, token, now);
+        self.submit((client, grant), command, token, now);
     }
 
     /// Executes a command for a service.
     pub(super) fn execute_alone(
         &mut self,
         service: &'static Definition,
-        ticket: Ticket,
+        (ticket, grant): (Ticket, Grant),
         command: Command,
         now: Instant,
     ) {
         let client = self.open_client(now);
         self.executing.insert(client, Issuer::Service(service, ticket));
-        self.submit(client, command, Token::NONE, now);
+        self.submit((client, grant), command, Token::NONE, now);
     }
 
-    fn open_client(&mut self, now: Instant) -> ClientId {
+    pub(super) fn open_client(&mut self, now: Instant) -> ClientId {
         let client = self.clients.next_id();
         if let Some(kv) = self.state.serving_mut() {
             kv.open_internal(client, now);
@@ -87,12 +90,18 @@ impl Node {
         client
     }
 
-    fn submit(&mut self, client: ClientId, command: Command, token: Token, now: Instant) {
+    pub(super) fn submit(
+        &mut self,
+        (client, grant): (ClientId, Grant),
+        command: Command,
+        token: Token,
+        now: Instant,
+    ) {
         let Some(kv) = self.state.serving_mut() else {
             return self.finish_executing(client, READING_DISK, now);
         };
         kv.handle_input_buffered(client, 0, now);
-        if kv.submit_observed(client, command, token, now).is_err() {
+        if kv.submit_as((client, grant), command, token, now).is_err() {
             self.finish_executing(client, EVICTED, now);
         }
     }
@@ -111,6 +120,7 @@ impl Node {
                 let Some(pending) = self.waiting.get_mut(id) else { return };
                 self.services.handle_outcome(pending.service, Ticket(id.0), outcome_of(reply), now);
             }
+            Some(Issuer::Barrier(id)) => self.release_change(id, &reply, now),
             Some(Issuer::Service(service, ticket)) => {
                 self.services.handle_outcome(service, ticket, outcome_of(reply), now);
             }

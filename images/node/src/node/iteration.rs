@@ -102,6 +102,9 @@ impl Node {
                 break;
             }
         }
+        if self.guard.is_behind {
+            self.review_guard(now);
+        }
         let is_idle = !self.serve_clients(Pass::Last, now);
         self.observe_iteration(now);
         self.fetch_from_links(now);

@@ -16,7 +16,7 @@ use wire::Lane;
 use super::console::Terminal;
 use super::{Node, Requester};
 use crate::output::Output;
-use crate::services::{self, Services, cluster, keys};
+use crate::services::{self, Admitted, Services, cluster, keys};
 use crate::{commands, metrics};
 
 const NO_ANSWER: Response = Response::error(
@@ -28,10 +28,9 @@ impl Node {
     /// Passes a request to a service; the response goes to `requester`.
     pub(super) fn request(
         &mut self,
-        service: &'static Definition,
+        Admitted { service, request, is_change }: Admitted,
         requester: Requester,
         span: SpanHandle,
-        request: Request,
         now: Instant,
     ) {
         let socket = if let Requester::Page(socket) = requester { Some(socket) } else { None };
@@ -40,6 +39,26 @@ impl Node {
         if let Some(socket) = socket.filter(|_| service.exports_telemetry) {
             self.clients.watch(socket, id);
         }
+        if let Some(pending) = self.waiting.get_mut(id) {
+            (pending.caller, pending.is_change) = (request.caller.clone(), is_change);
+        }
+        // The commands of services do not say who has asked for them, so no node can check them later.
+        if is_change
+            && service.machine.is_some()
+            && request.caller.grant.login != acl::Login::SYSTEM
+        {
+            return self.hold_change(id, request, now);
+        }
+        self.pass_request(service, id, request, now);
+    }
+
+    pub(super) fn pass_request(
+        &mut self,
+        service: &'static Definition,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) {
         match self.services.get_mut(service) {
             Some(running) => running.handle_request(id, request, now),
             None if *service == cluster::DEFINITION => self.administer(id, request, now),
@@ -66,8 +85,8 @@ impl Node {
             Effect::Propose(ticket, command) => self.propose_for(service, ticket, command, now),
             Effect::Read(ticket) => self.read_for(service, ticket, now),
             Effect::Execute(Owner::Request(id), command) => self.execute_for(id, *command, now),
-            Effect::Execute(Owner::Service(ticket), command) => {
-                self.execute_alone(service, ticket, *command, now)
+            Effect::Execute(Owner::Service(ticket, grant), command) => {
+                self.execute_alone(service, (ticket, grant), *command, now)
             }
             Effect::Call(ticket, call) => self.call(service, ticket, call, now),
             Effect::Disk(request) => {
@@ -131,7 +150,7 @@ impl Node {
             Some(Requester::Watchers(_)) => return,
             Some(
                 Requester::Page(socket)
-                | Requester::Console { terminal: Terminal::Http(socket), .. },
+                | Requester::Console { terminal: Terminal::Http(socket, _), .. },
             ) => {
                 self.clients.defer(*socket, id);
                 self.has_moved = true;
@@ -150,9 +169,13 @@ impl Node {
 
     /// Ends a request without a response of its service.
     pub(super) fn cancel(&mut self, id: RequestId, now: Instant) {
+        self.end_request(id, NO_ANSWER, now);
+    }
+
+    pub(super) fn end_request(&mut self, id: RequestId, response: Response, now: Instant) {
         if let Some(pending) = self.waiting.get_mut(id) {
             self.services.notify(pending.service.messages, Event::Cancelled(id), now);
-            self.respond(id, NO_ANSWER, now);
+            self.respond(id, response, now);
         }
     }
 
@@ -169,7 +192,7 @@ impl Node {
                 *response
             }
             Response::StoredKeys(arguments) => {
-                keys::listing::page(&arguments, self.state.machine())
+                keys::listing::page(&arguments, &pending.caller, self.state.machine())
             }
             response => response,
         };
@@ -181,6 +204,7 @@ impl Node {
             (Requester::Service(service, ticket), response, _) => {
                 let outcome = match response {
                     Response::Error(error) => Outcome::Failed(error),
+                    Response::Fields { .. } => Outcome::Executed(response.into_redis()),
                     _ => Outcome::Done,
                 };
                 self.services.handle_outcome(service, ticket, outcome, now);

@@ -44,7 +44,7 @@ impl Node {
         // A response over HTTP needs a moment to leave.
         self.begin_to_leave(
             stop,
-            matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR),
+            matches!(terminal, Terminal::Http(..)).then(|| now + QUIET_FOR),
             now,
         );
     }

@@ -49,6 +49,7 @@ impl Node {
         self.random.reseed(&self.timekeeper.wall_ms(now).to_le_bytes());
         self.replica.renew_links(self.random.fork(), now);
         self.routed.iter_mut().for_each(|routed| routed.reseed(self.random.number()));
+        self.clients.reseed(&self.random.bytes());
         let entropy = self.random.number();
         self.services.broadcast(&|| Event::Entropy(entropy), now);
     }
@@ -165,6 +166,7 @@ impl Node {
             kv.clock().unix_ms(now).saturating_mul(1_000_000).saturating_sub(now.as_nanos());
         if origin.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
             self.origin_unix_nanos = origin;
+            self.clients.set_date(origin / 1_000_000);
             self.services.broadcast(&|| Event::Date(origin), now);
         }
         while let Some(output) = self.timekeeper.poll_output() {

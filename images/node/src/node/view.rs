@@ -49,6 +49,8 @@ impl Node {
             memory: &about.memory,
             now,
             urls: self.clients.gate().nodes(),
+            security: &self.guard.state,
+            unix_seconds: self.origin_unix_nanos.saturating_add(now.as_nanos()) / 1_000_000_000,
             log: &self.log,
             is_leaving: self.leaving.is_some(),
             health: self,

@@ -2,9 +2,10 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
+use acl::Caller;
 use base::{Duration, Instant, limits};
 use kv::service::{ClientId, Question};
-use service::{Definition, RequestId, Ticket};
+use service::{Definition, Request, RequestId, Ticket};
 use trace::SpanHandle;
 
 use super::console::Terminal;
@@ -38,6 +39,10 @@ pub(super) struct Pending {
     pub(super) span: SpanHandle,
     /// The client of the store that executes a command for it.
     pub(super) executor: Option<ClientId>,
+    pub(super) caller: Caller,
+    pub(super) is_change: bool,
+    /// The request, while it waits for this node to catch up.
+    pub(super) held: Option<Request>,
     deadline: Instant,
 }
 
@@ -67,6 +72,9 @@ impl Waiting {
             requester,
             span,
             executor: None,
+            caller: Caller::SYSTEM,
+            is_change: false,
+            held: None,
             deadline: now + ANSWER_WITHIN,
         }));
         id
@@ -84,6 +92,15 @@ impl Waiting {
             self.first += 1;
         }
         queued.or_else(|| self.deferred.remove(&id))
+    }
+
+    /// Searches all requests.
+    pub(super) fn find(&self, is_wanted: &dyn Fn(&Pending) -> bool) -> alloc::vec::Vec<RequestId> {
+        let queued = (self.first..)
+            .zip(&self.queue)
+            .filter_map(|(id, it)| Some((RequestId(id), it.as_ref()?)));
+        let all = queued.chain(self.deferred.iter().map(|(id, it)| (*id, it)));
+        all.filter(|(_, it)| is_wanted(it)).map(|(id, _)| id).collect()
     }
 
     /// Lifts the timeout of a request.

@@ -41,7 +41,9 @@ pub(crate) fn report(request: &Request, view: &View<'_>) -> Response {
         "snapshots" => Report::Record(views::snapshots(view)),
         "links" => Report::Record(links::status(links, raft.leader(), view)),
         "log" => match request.arguments.last().map_or(Some(entries::LISTED), |word| parse(word)) {
-            Some(count @ 1..=entries::LISTED_MAX) => Report::Listing(entries::latest(raft, count)),
+            Some(count @ 1..=entries::LISTED_MAX) => {
+                Report::Listing(entries::latest(raft, count, &request.caller))
+            }
             _ => return Response::Error(BAD_COUNT),
         },
         _ => return Response::Usage,

@@ -20,26 +20,37 @@ pub(crate) const DEFINITION: Definition = Definition {
         Route::page("/v1/raft/snapshots", "snapshots"),
         Route::new("GET", "/v1/raft/log", "log", limit),
         Route::page("/v1/links", "links"),
+        Route::page("/v1/security/clients", "exposed").needing(service::Area::Security.read()),
         Route::new("PUT", "/v1/links/disconnected", "disconnect", |_, _| Ok(Vec::new())),
         Route::new("DELETE", "/v1/links/disconnected", "connect", |_, _| Ok(Vec::new())),
     ],
-    ..Definition::new("members", ServiceId::MEMBERS, |_| Ok(None))
+    ..Definition::new("members", service::Area::Members, ServiceId::MEMBERS, |_| Ok(None))
 };
 
 const SHELL: &[ShellCommand] = &[
-    ShellCommand::new("raft status", "", "status", "role, term, leader, log indexes and followers"),
-    ShellCommand::new("raft nodes", "", "nodes", "cluster members"),
-    ShellCommand::new("raft elections", "", "elections", "recent elections"),
-    ShellCommand::new(
+    ShellCommand::report(
+        "raft status",
+        "",
+        "status",
+        "role, term, leader, log indexes and followers",
+    ),
+    ShellCommand::report("raft nodes", "", "nodes", "cluster members"),
+    ShellCommand::report("raft elections", "", "elections", "recent elections"),
+    ShellCommand::report(
         "raft replication",
         "",
         "replication",
         "replication progress of each follower (on the leader)",
     ),
-    ShellCommand::new("raft snapshots", "", "snapshots", "latest snapshot and remaining log"),
-    ShellCommand::new("raft log", "[COUNT]", "log", "latest entries of the log (default 20)"),
+    ShellCommand::report("raft snapshots", "", "snapshots", "latest snapshot and remaining log"),
+    ShellCommand::report("raft log", "[COUNT]", "log", "latest entries of the log (default 20)"),
     ShellCommand::new("raft transfer", "[NODE]", "transfer", "transfer leadership (on the leader)"),
-    ShellCommand::new("raft formats", "", "formats", "versions of the cluster and of this image"),
+    ShellCommand::report(
+        "raft formats",
+        "",
+        "formats",
+        "versions of the cluster and of this image",
+    ),
     ShellCommand::new(
         "raft enable",
         "",
@@ -58,7 +69,7 @@ const SHELL: &[ShellCommand] = &[
         "remove",
         "remove a member; its number cannot be reused",
     ),
-    ShellCommand::new("links status", "", "links", "traffic with each other node"),
+    ShellCommand::report("links status", "", "links", "traffic with each other node"),
     ShellCommand::new("links set", "up|down", "set", "down: drop all traffic with other nodes"),
 ];
 
@@ -84,6 +95,8 @@ pub(crate) enum Operation {
     AllowFormats,
     /// Begin or end dropping the traffic with other nodes.
     Disconnect(bool),
+    /// Show the clients that a lock would keep out.
+    Exposed,
     /// Change nothing, and show what the request names.
     Report,
 }
@@ -93,6 +106,7 @@ impl Operation {
     pub(crate) fn of(request: &Request) -> Option<Operation> {
         let node = |word| parse(word).and_then(NodeId::new);
         match (request.command, request.arguments.first().map(|word| &word[..])) {
+            ("exposed", _) => Some(Operation::Exposed),
             ("enable", None) => Some(Operation::AllowFormats),
             ("transfer", None) => Some(Operation::Transfer(None)),
             ("transfer", Some(word)) => node(word).map(|to| Operation::Transfer(Some(to))),

@@ -22,9 +22,16 @@ const PORT: u16 = 7;
 /// Everything that leads to the service.
 pub(crate) const DEFINITION: Definition = Definition {
     ports: &[PORT],
-    redis: &[Spec::of_service("echo.call", 3, false, ("echo", "Send a text to a node and back"))],
+    redis: &[Spec::of_service(
+        "echo.call",
+        3,
+        service::Area::Members.read(),
+        ("echo", "Send a text to a node and back"),
+    )],
     absence: "this node does not echo",
-    ..Definition::new("echo", ServiceId::new(201), |_| Ok(Some(Box::new(Echo::default()))))
+    ..Definition::new("echo", service::Area::Members, ServiceId::new(201), |_| {
+        Ok(Some(Box::new(Echo::default())))
+    })
 };
 
 /// Echoes, and calls other nodes.

@@ -1,6 +1,7 @@
 //! The services running on a node.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
 use core::fmt;
@@ -136,11 +137,21 @@ impl Services {
         store_bytes: u64,
     ) -> Option<Decision> {
         let (_, machine) = self.machines(u32::MAX).find(|(machine, _)| machine.id == id)?;
-        if let Some(write) = machine.as_write(command) {
-            return Some(Decision::Write(write));
+        if let Some((grant, write)) = machine.as_write(command) {
+            return Some(Decision::Write(grant, write));
         }
         machine.handle_store_bytes(store_bytes);
-        Some(Reply::Bulk(machine.apply(command, at)).into())
+        let reply = Reply::Bulk(machine.apply(command, at));
+        Some(match machine.security() {
+            Some(state) => Decision::Policy(reply, state.policy.clone()),
+            None => reply.into(),
+        })
+    }
+
+    /// The users, certificates and secrets.
+    pub(crate) fn security(&mut self) -> Arc<security::State> {
+        let mut machines = self.0.iter_mut().flatten().filter_map(|it| it.service.state_machine());
+        machines.find_map(|it| it.security().cloned()).expect("one service has them")
     }
 
     /// The lowest limit that a state machine sets for the data of the store.

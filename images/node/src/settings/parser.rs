@@ -99,6 +99,7 @@ impl Settings {
             region: None,
             zone: None,
             offer: Offer::default(),
+            is_secure: false,
             access: Access::default(),
         }
     }
@@ -117,6 +118,7 @@ impl Settings {
             "coterie.clock" => self.has_continuous_clock = is_first("continuous or unknown")?,
             "coterie.upgrade" => self.holds_formats = is_first("hold or auto")?,
             "coterie.links" => self.accepts_clear_links = !is_first("encrypted or mixed")?,
+            "coterie.secure" => self.is_secure = is_first("yes or no")?,
             "coterie.http" => access.is_closed = !is_first("open or token")?,
             "coterie.reads" if is_first("index or lease")? => self.reads = Reads::Index,
             "coterie.reads" => self.reads = Reads::Lease,
@@ -248,7 +250,7 @@ impl Found {
             }
             others.network = Some(Network { attachment: self.attachment.flatten(), hosts });
         }
-        if others.access.is_closed && others.access.token.is_none() {
+        if (others.access.is_closed || others.is_secure) && others.access.token.is_none() {
             return Err(SettingsError::Missing("coterie.token_sha256"));
         }
         let locality = [("region", &others.region), ("zone", &others.zone)];

@@ -3,6 +3,7 @@
 mod calendar;
 mod connections;
 mod health;
+mod identities;
 mod isolation;
 mod limits;
 mod migration;

@@ -1,8 +1,9 @@
 //! For tests: a whole node, or three, and clients over TCP.
 
 use base::{Duration, Instant, NodeId};
+use crypto::{LinkKey, Random, SealingKey, SigningKey};
 use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, node_of_mac};
-use net::host::{Capacity, Config, ConnectionId, HostStack};
+use net::host::{Capacity, Config, ConnectionId, HostStack, Need};
 use pool::{Frame, PAGE_BYTES, Pool};
 use service::Nic;
 use service::testing::{Disk, id};
@@ -34,18 +35,37 @@ pub(crate) struct World {
     pub(crate) is_cut_off: bool,
     /// Whether the disk of node 1 completes nothing.
     pub(crate) is_disk_stalled: bool,
+    /// If there is one, new connections use TLS.
+    pub(crate) tls: Option<tls::Client>,
+    /// Those that do.
+    encrypted: Vec<ConnectionId>,
+    /// The date of the clients when their clock began, in seconds since 1970.
+    pub(crate) origin_unix_seconds: u64,
+    settings: String,
+}
+
+/// The key of the secrets of nodes whose settings name `coterie.secure`.
+pub(crate) fn sealing_key() -> SealingKey {
+    SealingKey::new([5; 32])
 }
 
 /// Boots a node with these settings, by default node 1 of a cluster of one.
 pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
     let alone = if settings.contains("coterie.id=") { "" } else { "coterie.id=1 coterie.peers=1" };
+    let has_key = settings.contains("coterie.secure=");
     let line = format!("{alone} coterie.cluster=1 coterie.format=yes");
     let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
     // With containers, it has room for an image of 19 MiB.
     let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
     let images = has_containers.then(|| (store::Kind::IMAGES, Pool::on_heap(1, 4 * PAGE_BYTES)));
-    let hardware = Hardware::simulated(packets.clone(), disk_sectors, 48 << 20)
+    let mut hardware = Hardware::simulated(packets.clone(), disk_sectors, 48 << 20)
         .with_volumes(&[], images.as_slice());
+    if has_key {
+        let (own, authority) = ((settings.cluster, settings.id), SigningKey::take(&mut [4; 32]));
+        let mut file = LinkKey::issue((&authority, &sealing_key()), own, [own.1.get() as u8; 32]);
+        hardware.link_key = LinkKey::take(own, &mut file).ok();
+        hardware.random = Random::predictable(now.as_millis() << 8 | u64::from(own.1.get()));
+    }
     let raft = settings.consensus();
     let seed = now.as_millis() + (u64::from(settings.id.get() - 1) << 32);
     Node::new(settings, raft, hardware, seed, now).expect("the settings work")
@@ -73,7 +93,17 @@ impl World {
 
     /// Starts the nodes 1, 3 and 4, which run containers.
     pub(crate) fn with_three_nodes() -> World {
-        let settings = |number| format!("coterie.id={number} coterie.peers=1,3,4");
+        World::with_three_nodes_and("")
+    }
+
+    /// The same with further settings.
+    pub(crate) fn with_three_nodes_and(more: &str) -> World {
+        World::with_three_nodes_each(&|_| more.into())
+    }
+
+    /// The same with further settings for each.
+    pub(crate) fn with_three_nodes_each(more: &dyn Fn(u16) -> String) -> World {
+        let settings = |number| format!("coterie.id={number} coterie.peers=1,3,4 {}", more(number));
         let mut world = World::of(&settings(1), true);
         for number in [3, 4] {
             let node = boot(&settings(number), true, &world.packets, world.now);
@@ -118,6 +148,10 @@ impl World {
             is_mute,
             is_cut_off,
             is_disk_stalled,
+            tls: None,
+            encrypted: Vec::new(),
+            origin_unix_seconds: 0,
+            settings: settings.into(),
         };
         world.pass_ms(1_000);
         world
@@ -127,6 +161,12 @@ impl World {
     pub(crate) fn restart(&mut self) {
         self.disk.crash();
         self.node = boot("", true, &self.packets, self.now);
+    }
+
+    /// The same with the settings of its first start.
+    pub(crate) fn restart_as_before(&mut self) {
+        self.disk.crash();
+        self.node = boot(&self.settings, true, &self.packets, self.now);
     }
 
     /// Flips a bit wherever the disk of node 1 has these bytes, and returns how often.
@@ -182,6 +222,13 @@ impl World {
         }
         frames.iter().for_each(|frame| self.deliver(frame));
         self.machine.poll(self.now);
+        for id in &self.encrypted {
+            // A connection whose handshake fails is closed.
+            while self.machine.prepare(*id) == Need::Handshake
+                && self.machine.shake_hands(*id).is_ok()
+            {}
+        }
+        while self.machine.poll_stalled().is_some() {}
         self.machine.set_room(|_| 32);
         self.machine.flush(self.now);
         while let Some(frame) = self.machine.poll_transmit() {
@@ -216,6 +263,19 @@ impl World {
     pub(crate) fn connect_many(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
         let connections = self.start_connecting(port, count);
         self.pass_ms(10 + count / 4);
+        if let Some(client) = self.tls.clone() {
+            self.encrypted.retain(|id| self.machine.session(*id).is_some());
+            for (number, id) in (self.now.as_millis() << 16..).zip(&connections) {
+                let server = tls::Expected { host: security::NODE_HOST.into(), uri: None };
+                let date = self.origin_unix_seconds + self.now.as_millis() / 1_000;
+                self.machine.start_tls(
+                    *id,
+                    client.connect(server, date, Random::predictable(number)).unwrap(),
+                );
+            }
+            self.encrypted.extend(&connections);
+            self.pass_ms(10 + 3 * count);
+        }
         connections
     }
 

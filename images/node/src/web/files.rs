@@ -6,6 +6,7 @@ use alloc::string::String;
 use base::NodeId;
 use net::http::{Request, Response, Selection};
 
+use super::Way;
 use crate::view::View;
 
 /// The folder of the files.
@@ -38,7 +39,7 @@ pub(super) fn find(request: &Request) -> Option<&'static File> {
 
 impl File {
     /// The response to a request for the file. Browsers keep it, but ask whether the image has another one.
-    pub(super) fn response(&self, request: &Request, view: &View<'_>) -> Response {
+    pub(super) fn response(&self, request: &Request, way: Way, view: &View<'_>) -> Response {
         let Selection { mut response, part } = request.select(self.version, self.content.len());
         if let Some(part) = part {
             (response.content_type, response.content) =
@@ -49,18 +50,18 @@ impl File {
              Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
              img-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
              connect-src 'self'{}\r\n",
-            reachable(view)
+            reachable(way, view)
         );
         response
     }
 }
 
 /// The URLs that the page may connect to, each after a space.
-fn reachable(view: &View<'_>) -> String {
+fn reachable(way: Way, view: &View<'_>) -> String {
     let present = || view.urls.iter().map(|(node, _)| *node);
     let retired = view.raft.and_then(|raft| raft.configuration().retired.iter().max().copied());
     let last = present().chain(retired).max().map_or(0, NodeId::get);
     let future = (last + 1..=last + FUTURE_NODES).filter_map(NodeId::new);
     let urls = &view.settings.access.urls;
-    present().chain(future).map(|node| format!(" {}", urls.of(node))).collect()
+    present().chain(future).map(|node| format!(" {}", way.url(node, &urls.of(node)))).collect()
 }

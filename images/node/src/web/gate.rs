@@ -6,14 +6,15 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
+use acl::{Caller, Denied, Login, Permission, Policy, Refusal};
 use base::{Host, NodeId};
-use crypto::Digest;
 use net::http::{Request, Response};
 
-use super::{Audience, audience};
+use super::{Audience, Transport, Visitor, Way, audience};
 use crate::settings::{Access, Urls};
 
 /// Keeps a browser from running a response, or including it in another page.
@@ -31,14 +32,29 @@ const UNKNOWN_HOST: &str = "a browser needs the token to reach this node by this
 const NO_TOKEN: &str =
     "this request needs a token, and this node has none; set coterie.token_sha256";
 const WRONG_TOKEN: &str =
-    "this is not the cluster's token; 'coterie console' prints a link with it";
+    "this is not the cluster's token, nor that of a user; 'coterie console' prints a link with it";
 const MISSING_TOKEN: &str = "this request needs the cluster's token, as 'Authorization: Bearer TOKEN'; \
     'coterie console' prints a link with it";
+
+const UNKNOWN_USERS: &str =
+    "this node does not know its users yet; try again later, or use another node";
+/// Tells a client in clear to use TLS.
+const LOCKED: &str = "Coterie-Clients: locked\r\n";
+
+/// The response to a request that is not let in, and what to record of it.
+pub(crate) type Refused = (Response, Option<Refusal>);
+
+fn refused(response: Response, user: &str, reason: Denied) -> Refused {
+    (response, Some(Refusal { user: user.into(), address: None, reason }))
+}
 
 /// The rules of access of one node.
 #[derive(Debug)]
 pub(crate) struct Gate {
     access: Access,
+    pub(crate) policy: Arc<Policy>,
+    /// Whether the policy is known to be out of date.
+    pub(crate) is_owner_only: bool,
     own: NodeId,
     /// The nodes of the cluster and their URLs, in ascending order.
     nodes: Vec<(NodeId, String)>,
@@ -48,7 +64,14 @@ pub(crate) struct Gate {
 
 impl Gate {
     pub(crate) fn new(own: NodeId, access: Access) -> Gate {
-        let mut gate = Gate { access, own, nodes: Vec::new(), names: None };
+        let mut gate = Gate {
+            access,
+            policy: Arc::default(),
+            is_owner_only: false,
+            own,
+            nodes: Vec::new(),
+            names: None,
+        };
         gate.set_peers(&[]);
         gate
     }
@@ -87,40 +110,85 @@ impl Gate {
         &self.nodes
     }
 
-    /// Whether a request carries the cluster's token. The time of a comparison of hashes reveals nothing.
-    pub(crate) fn has_token(&self, request: &Request) -> bool {
-        let (Some(hash), Some(field)) = (self.access.token, request.field("authorization")) else {
-            return false;
-        };
-        field.split_once(' ').is_some_and(|(scheme, token)| {
-            scheme.eq_ignore_ascii_case("bearer") && Digest::of(token.trim().as_bytes()) == hash
-        })
-    }
-
-    /// The response to a request that is not let in.
-    pub(crate) fn refusal(&self, request: &Request) -> Option<Response> {
+    /// Finds the user of a request.
+    ///
+    /// # Errors
+    /// If it is not let in.
+    pub(crate) fn admit(
+        &self,
+        request: &Request,
+        transport: Transport,
+    ) -> Result<Visitor, Refused> {
+        let (audience, way) = (audience(request), Way::of(request, transport));
         if self.is_foreign(request) {
-            return Some(Response::text(403, FOREIGN));
+            return Err((Response::text(403, FOREIGN), None));
+        } else if audience == Audience::Everybody {
+            return Ok(Visitor { caller: None, way });
+        } else if self.policy.is_locked() && way == Way::Clear {
+            let response = Response::text(403, &format!("{}", Denied::Clear));
+            return Err(refused(Response { fields: LOCKED.into(), ..response }, "", Denied::Clear));
         }
-        let audience = audience(request);
-        if audience == Audience::Everybody || self.has_token(request) {
-            return None;
+        let login = self.login(request, transport);
+        if self.is_owner_only && login != Some(Login::OWNER) {
+            return Err((Response::text(503, UNKNOWN_USERS), None));
         }
         let is_change = !matches!(request.method.as_str(), "GET" | "HEAD");
-        if self.access.is_closed
+        let needs_user = self.access.is_closed
             || audience == Audience::Operators
-            || is_change && is_from_browser(request)
-        {
-            let text = match (self.access.token, request.field("authorization")) {
-                (None, _) => NO_TOKEN,
-                (Some(_), Some(_)) => WRONG_TOKEN,
-                (Some(_), None) => MISSING_TOKEN,
-            };
-            let fields = "WWW-Authenticate: Bearer\r\n".into();
-            return Some(Response { fields, ..Response::text(401, text) });
+            || is_change && is_from_browser(request);
+        let caller = login
+            .or((!needs_user).then_some(Login::ANONYMOUS))
+            .and_then(|it| self.policy.caller(it));
+        match caller {
+            None => Err(self.challenge(request)),
+            Some(_)
+                if login.is_none() && resembles_browser(request) && !self.knows_host(request) =>
+            {
+                Err((Response::text(403, UNKNOWN_HOST), None))
+            }
+            caller => Ok(Visitor { caller, way }),
         }
-        let may_be_rebound = resembles_browser(request) && !self.knows_host(request);
-        may_be_rebound.then(|| Response::text(403, UNKNOWN_HOST))
+    }
+
+    /// A token that is unknown counts as none: a proxy in front may have passwords of its own.
+    fn login(&self, request: &Request, transport: Transport) -> Option<Login> {
+        let by_token = request.field("authorization").and_then(|field| {
+            let (_, token) = field
+                .split_once(' ')
+                .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
+            self.policy.authenticate_bearer(token.trim().as_bytes(), self.access.token)
+        });
+        by_token.or_else(|| self.policy.authenticate_certificate(transport.fingerprint?))
+    }
+
+    /// Checks that there is a user, and that it has a permission.
+    ///
+    /// # Errors
+    /// If not.
+    pub(crate) fn check(
+        &self,
+        request: &Request,
+        caller: Option<Caller>,
+        permission: &Permission,
+    ) -> Result<Caller, Refused> {
+        let caller = caller.ok_or_else(|| self.challenge(request))?;
+        match caller.check(permission) {
+            Ok(()) => Ok(caller),
+            Err(_) if caller.is_anonymous() => Err(self.challenge(request)),
+            Err(denied) => {
+                Err(refused(Response::text(403, &format!("{denied}")), caller.name(), denied))
+            }
+        }
+    }
+
+    fn challenge(&self, request: &Request) -> Refused {
+        let text = match (self.access.token, request.field("authorization")) {
+            (None, _) if self.policy.revision() == 0 => NO_TOKEN,
+            (_, Some(_)) => WRONG_TOKEN,
+            (_, None) => MISSING_TOKEN,
+        };
+        let fields = "WWW-Authenticate: Bearer\r\n".into();
+        refused(Response { fields, ..Response::text(401, text) }, "", Denied::Credential)
     }
 
     /// The header fields that a browser gets with the response to this request.
@@ -130,7 +198,9 @@ impl Gate {
         if resembles_browser(request) && super::files::find(request).is_none() {
             fields += INERT;
         }
-        if let Some(origin) = request.field("origin").filter(|origin| self.is_of_node(origin)) {
+        if let Some(origin) =
+            request.field("origin").filter(|origin| self.is_of_node(origin, request))
+        {
             fields += &format!("Access-Control-Allow-Origin: {origin}\r\n");
             let is_preflight = request.method == "OPTIONS";
             fields += if is_preflight { PREFLIGHT } else { "Access-Control-Expose-Headers: *\r\n" };
@@ -146,12 +216,15 @@ impl Gate {
                 && request.field("sec-fetch-dest").is_none_or(|purpose| purpose != "document");
         };
         let is_own = request.field("host").is_some_and(|host| authority(&origin) == Some(&host));
-        !is_own && !self.is_of_node(&origin)
+        !is_own && !self.is_of_node(&origin, request)
     }
 
-    fn is_of_node(&self, origin: &str) -> bool {
+    fn is_of_node(&self, origin: &str, request: &Request) -> bool {
         let by_address = origin.replacen("://localhost:", "://127.0.0.1:", 1);
-        self.nodes.iter().any(|(_, url)| url == origin || *url == by_address)
+        let ways = [Way::Clear, Way::Tls].into_iter().chain(Way::by_proxy(request));
+        let mut urls =
+            ways.flat_map(|way| self.nodes.iter().map(move |(node, url)| way.url(*node, url)));
+        urls.any(|url| url == origin || url == by_address)
             || authority(origin).is_some_and(|it| self.is_name_of_node(it))
     }
 

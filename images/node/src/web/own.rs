@@ -4,11 +4,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use acl::{Caller, Login};
 use net::http::{Request, Response};
 use shell::{Listing, Record, Report, Value};
 
 use super::watchers::Subject;
-use super::{Answer, Handler, Own, find};
+use super::{Answer, Handler, Own, Way, find};
 use crate::reports;
 use crate::view::View;
 
@@ -20,10 +21,10 @@ pub(super) const TARGET_MAX_BYTES: usize = 512;
 const LOG_LINES: usize = 100;
 
 /// `GET /v1/console`: the nodes, and what the client may do.
-pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
+pub(super) fn console(caller: &Caller, way: Way, view: &View<'_>) -> Response {
     let mut nodes = Listing::new(&["id", "url"]);
     for (id, url) in view.urls {
-        nodes.push([id.get().into(), Value::text(url)]);
+        nodes.push([id.get().into(), Value::text(way.url(*id, url))]);
     }
     let access = &view.settings.access;
     let record = Record::default()
@@ -31,14 +32,16 @@ pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
         .with("cluster", Value::text(view.settings.cluster))
         .with("http", if access.is_closed { "token" } else { "open" })
         .with("is_routed", view.routes.is_some())
-        .with("may_write", has_token)
+        .with("may_write", !caller.is_anonymous())
+        .with("user", Value::text(caller.name()))
+        .with("is_locked", view.security.policy.is_locked())
         .with("has_token", access.token.is_some())
         .with("nodes", nodes);
     Response::json(Report::Record(record).to_json())
 }
 
 /// `GET /v1/log`.
-pub(super) fn log(request: &Request, view: &View<'_>) -> Response {
+pub(super) fn log(request: &Request, caller: &Caller, view: &View<'_>) -> Response {
     let (mut after, mut limit) = (0, LOG_LINES);
     for (name, value) in request.parameters() {
         match (name, value.and_then(|value| value.parse().ok())) {
@@ -47,11 +50,11 @@ pub(super) fn log(request: &Request, view: &View<'_>) -> Response {
             _ => return Response::text(400, "the parameters are after=NUMBER and limit=NUMBER"),
         }
     }
-    Response::json(Report::Listing(reports::numbered_log(view.log, after, limit)).to_json())
+    Response::json(Report::Listing(reports::numbered_log(view.log, caller, after, limit)).to_json())
 }
 
 /// `GET /v1/events`: what the client wants to watch.
-pub(super) fn events(request: &Request, has_token: bool) -> Answer {
+pub(super) fn events(request: &Request, login: Login, way: Way) -> Answer {
     let refuse = |text: &str| Answer::Page(Response::text(400, text));
     let mut subjects = Vec::new();
     for (count, parameter) in request.parameters().enumerate() {
@@ -65,15 +68,14 @@ pub(super) fn events(request: &Request, has_token: bool) -> Answer {
         }
         let watched = Request::get(&target)
             .filter(|it| it.path.starts_with("/v1/") && !it.path.starts_with(super::MACHINE));
-        let has_token = match watched.as_ref().map(find) {
-            Some(Ok(Handler::Own(_, Own::Console))) => has_token,
-            Some(Ok(Handler::Service(..) | Handler::Own(_, Own::Page(_)))) => false,
-            _ => {
-                let target = target.escape_debug();
-                return refuse(&format!("'{target}' is not a report below /v1/; see / for a list"));
-            }
+        let is_report = |it| {
+            matches!(find(it), Ok(Handler::Service(..) | Handler::Own(_, Own::Console | Own::Log)))
         };
-        let subject = Subject { target, has_token };
+        if !watched.as_ref().is_some_and(is_report) {
+            let target = target.escape_debug();
+            return refuse(&format!("'{target}' is not a report below /v1/; see / for a list"));
+        }
+        let subject = Subject { target, login, way };
         if !subjects.contains(&subject) {
             subjects.push(subject);
         }
@@ -82,11 +84,11 @@ pub(super) fn events(request: &Request, has_token: bool) -> Answer {
 }
 
 /// `POST /v1/shell`: the command line.
-pub(super) fn shell(request: &Request) -> Answer {
+pub(super) fn shell(request: &Request, caller: Caller) -> Answer {
     let line = str::from_utf8(&request.content).map(|line| line.trim_end_matches(['\r', '\n']));
     match line {
         Ok(line) if line.len() <= shell::LINE_MAX && !line.contains(['\r', '\n']) => {
-            Answer::Shell(String::from(line))
+            Answer::Shell(String::from(line), caller)
         }
         _ => Answer::Page(Response::text(
             400,

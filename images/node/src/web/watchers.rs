@@ -33,8 +33,9 @@ pub(crate) struct ReportId(u64);
 pub(crate) struct Subject {
     /// The path with its query, as the client has written it.
     pub(crate) target: String,
-    /// Set if the report depends on the token, and the client has it.
-    pub(crate) has_token: bool,
+    /// Reports depend on who asks.
+    pub(crate) login: acl::Login,
+    pub(crate) way: super::Way,
 }
 
 #[derive(Debug)]
@@ -157,6 +158,14 @@ impl<C: Copy + PartialEq> Watchers<C> {
     pub(crate) fn close(&mut self, client: C) {
         self.streams.retain(|stream| stream.client != client);
         self.schedule();
+    }
+
+    /// The clients that watch such a report.
+    pub(crate) fn find(&self, is_it: &dyn Fn(&Subject) -> bool) -> Vec<C> {
+        let is_meant = |(id, _): &(ReportId, u64)| {
+            self.reports.iter().any(|it| it.id == *id && is_it(&it.subject))
+        };
+        self.streams.iter().filter(|it| it.seen.iter().any(is_meant)).map(|it| it.client).collect()
     }
 
     /// Forgets the reports that nobody watches, and works out when the next task is due. A report that is

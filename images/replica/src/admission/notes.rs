@@ -7,25 +7,28 @@
 //! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
 //! ```
 //!
-//! Version 2 has the same fields, and says that the node refuses frames in clear.
+//! Version 2 has the same fields, and says that the node refuses frames in clear. Versions 3 and 4 are 1 and
+//! 2 with a milestone in front: `index:8 term:8`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
 use base::codec::{Codec, Custom, DecodeError, Writer, choice, record};
-use base::{LogIndex, NodeId, limits};
+use base::{LogIndex, NodeId, Term, limits};
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
 const VERSION: u8 = 1;
 const VERSION_ENCRYPTED: u8 = 2;
+/// Added to either.
+const WITH_MILESTONE: u8 = 2;
 
 /// Maximum number of peers with a record: all members, and a few that are being removed.
 pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 16;
 
 const _: () = assert!(
-    7 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES)
+    23 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES)
         <= store::NOTES_MAX_BYTES
 );
 
@@ -65,6 +68,8 @@ pub struct PeerProgress {
     pub is_strict: bool,
     /// Whether this node must never use links in clear again.
     pub is_encrypted: bool,
+    /// The last entry that has changed who may use the node, if there is one.
+    pub milestone: Option<(LogIndex, Term)>,
     /// The starts of this disk.
     pub history: History,
     /// Set if this disk is rejected.
@@ -74,7 +79,7 @@ pub struct PeerProgress {
 }
 
 record!(PeerProgress {
-    is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS
+    is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS; milestone
 } if records.len() <= RECORDS_MAX);
 
 choice!(Option<Verdict> as VerdictFormat {
@@ -98,7 +103,12 @@ impl PeerProgress {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let version = if self.is_encrypted { VERSION_ENCRYPTED } else { VERSION };
-        self.write(Writer::new(&mut bytes).u8(version));
+        let mut writer = Writer::new(&mut bytes);
+        match self.milestone {
+            Some(milestone) => milestone.write(writer.u8(version + WITH_MILESTONE)),
+            None => _ = writer.u8(version),
+        }
+        self.write(&mut writer);
         bytes
     }
 
@@ -112,6 +122,11 @@ impl PeerProgress {
             [VERSION, rest @ ..] => PeerProgress::from_bytes(rest),
             [VERSION_ENCRYPTED, rest @ ..] => {
                 Ok(PeerProgress { is_encrypted: true, ..PeerProgress::from_bytes(rest)? })
+            }
+            [version @ (3 | 4), rest @ ..] => {
+                let (milestone, notes) = Codec::from_bytes(rest)?;
+                let is_encrypted = version - WITH_MILESTONE == VERSION_ENCRYPTED;
+                Ok(PeerProgress { is_encrypted, milestone: Some(milestone), ..notes })
             }
             _ => Err(DecodeError),
         }

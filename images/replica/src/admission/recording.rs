@@ -3,7 +3,7 @@
 //! Votes and acknowledgements are recorded by their receiver. Everything else is told to one peer at a time,
 //! so that the cost does not grow with the cluster. No request waits for any of this.
 
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, LogIndex, NodeId, Term};
 use net::links::Life;
 use raft::{Configuration, Promise};
 
@@ -68,6 +68,19 @@ impl Admission {
     pub(crate) fn set_encrypted(&mut self, now: Instant) {
         (self.notes.is_encrypted, self.are_records_changed) = (true, true);
         self.note_progress(now);
+    }
+
+    /// See [`super::PeerProgress::milestone`].
+    pub(crate) fn milestone(&self) -> Option<(LogIndex, Term)> {
+        self.notes.milestone
+    }
+
+    /// Has a later one written at once.
+    pub(crate) fn set_milestone(&mut self, milestone: (LogIndex, Term), now: Instant) {
+        if Some(milestone) > self.notes.milestone {
+            self.notes.milestone = Some(milestone);
+            self.outputs.push_back(Output::Keep(self.notes.encode(), now));
+        }
     }
 
     /// Drops the records of removed members, so that these can be told that they are removed.

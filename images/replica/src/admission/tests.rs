@@ -48,6 +48,7 @@ fn the_largest_notes_fit_and_are_read_back() {
     let id = |number| NodeId::new(number as u16).unwrap();
     let mut notes = PeerProgress {
         is_strict: true,
+        milestone: Some((base::LogIndex(7), base::Term(2))),
         is_encrypted: true,
         history: history((1..99).map(|epoch| record(epoch, 1, 2, 3))),
         verdict: Some(Verdict::Lost(id(1), record(1, 2, 3, 4))),

@@ -1,8 +1,9 @@
-//! Takes the links from clear to encrypted, for good, and keeps removed members out.
+//! Takes the links from clear to encrypted, for good, keeps removed members out, and keeps a start from
+//! forgetting its users.
 
 use alloc::string::String;
 
-use base::{Instant, NodeId};
+use base::{Instant, LogIndex, NodeId};
 use crypto::Random;
 use log::Level;
 use net::links::{self, Links, Protection, Secrets};
@@ -20,6 +21,21 @@ impl ReplicatedLog {
             (Some(member), _) => member.links.renew(random, now),
             (None, Some(secrets)) => secrets.random = random,
             (None, None) => {}
+        }
+    }
+
+    /// The entry that a start must apply before it knows who its users are; 0 if there is none.
+    pub fn milestone(&self) -> LogIndex {
+        let milestone = self.member.as_ref().and_then(|member| member.admission.milestone());
+        milestone.map_or(LogIndex(0), |(index, _)| index)
+    }
+
+    /// An entry that was applied is the milestone from now on.
+    pub fn set_milestone(&mut self, index: LogIndex, now: Instant) {
+        if let Some(Member { raft, admission, .. }) = &mut self.member
+            && let Some(term) = raft.term_at(index)
+        {
+            admission.set_milestone((index, term), now);
         }
     }
 

@@ -157,7 +157,11 @@ pub(super) fn of_shell(request: Request) -> Option<Request> {
         (_, Some("undo")) => ("drain.delete", first, [0; 3]),
         _ => return None,
     };
-    Some(Request { command, arguments: join(name, &body, &numbers) })
+    Some(Request {
+        command,
+        arguments: join(name, &body, &numbers),
+        caller: request.caller.clone(),
+    })
 }
 
 /// The number of a node that stands in place of a name.
@@ -210,7 +214,7 @@ mod tests {
     fn commands_of_the_shell_become_requests() {
         let translate = |command, words: &str| {
             let arguments = words.split(' ').map(|word| word.to_owned().into()).collect();
-            let request = of_shell(Request { command, arguments })?;
+            let request = of_shell(Request::new(command, arguments))?;
             Some((request.command, request.arguments[0].to_vec(), numbers::<3>(&request)))
         };
         assert_eq!(

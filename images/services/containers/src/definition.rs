@@ -34,28 +34,33 @@ pub const DEFINITION: Definition = Definition {
         summary: "containers, images or leases change",
     }),
     shell: &[
-        ShellCommand::new(
+        ShellCommand::report(
             "schedule status",
             "",
             "status",
             "the packing; this node's lease and replicas",
         ),
-        ShellCommand::new(
+        ShellCommand::report(
             "schedule containers",
             "[NAME]",
             "containers",
             "containers and their replicas",
         ),
-        ShellCommand::new("schedule nodes", "", "nodes", "what nodes have for containers, and use"),
-        ShellCommand::new("schedule images", "", "images", "images and their copies"),
-        ShellCommand::new(
+        ShellCommand::report(
+            "schedule nodes",
+            "",
+            "nodes",
+            "what nodes have for containers, and use",
+        ),
+        ShellCommand::report("schedule images", "", "images", "images and their copies"),
+        ShellCommand::report(
             "schedule explain",
             "NAME",
             "explain",
             "why replicas wait, or are where they are",
         ),
-        ShellCommand::new("schedule groups", "", "groups", "placement groups and their members"),
-        ShellCommand::new(
+        ShellCommand::report("schedule groups", "", "groups", "placement groups and their members"),
+        ShellCommand::report(
             "schedule migration",
             "",
             "migrations",
@@ -124,7 +129,7 @@ pub const DEFINITION: Definition = Definition {
         disk.partitions.extend(found);
     },
     check_offer: |offer| profile(offer, 0, 0).validate(),
-    ..Definition::new("schedule", ServiceId::new(7), |start| {
+    ..Definition::new("schedule", service::Area::Containers, ServiceId::new(7), |start| {
         Ok(Some(Box::new(Containers::new(&start))))
     })
 };

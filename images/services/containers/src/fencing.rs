@@ -11,6 +11,7 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use acl::Grant;
 use base::codec::{DecodeError, Reader, Writer};
 use base::{Instant, LiteMap, limits};
 use bytes::Bytes;
@@ -54,18 +55,19 @@ impl Fences {
         access: Access,
         request: &wasi::Request,
         (node, epoch): (NodeKey, Epoch),
+        allow: &dyn Fn(&Command) -> Option<Grant>,
         outbox: &mut Outbox,
     ) -> Option<Outcome> {
-        match keys::command(request) {
-            Some(Command::Write(write)) => {
+        match keys::command(request).and_then(|command| Some((allow(&command)?, command))) {
+            Some((grant, Command::Write(write))) => {
                 let mut command = Vec::new();
                 Writer::new(&mut command).u8(WRITE).u16(node.0).u64(epoch.0);
-                write.encode(&mut command);
+                command.extend(write.draft(Some(grant).filter(|it| it.revision > 0)).command());
                 self.writes.push_back((access, command));
                 self.propose(outbox);
             }
-            Some(read) => outbox.ask(Awaited::Read(access), |ticket| {
-                Effect::Execute(Owner::Service(ticket), Box::new(read))
+            Some((grant, read)) => outbox.ask(Awaited::Read(access), |ticket| {
+                Effect::Execute(Owner::Service(ticket, grant), Box::new(read))
             }),
             None => return Some(Outcome::Failed(DENIED)),
         }
@@ -107,11 +109,13 @@ impl Fences {
 pub(super) fn permitted_write(
     is_owner: impl Fn(NodeKey, Epoch) -> bool,
     command: &Bytes,
-) -> Result<Write, DecodeError> {
+) -> Result<(Grant, Write), DecodeError> {
     let mut reader = Reader::new(command);
     let is_permitted =
         reader.u8()? == WRITE && is_owner(NodeKey(reader.u16()?), Epoch(reader.u64()?));
-    if is_permitted { Write::decode(&command.slice_ref(reader.rest())) } else { Err(DecodeError) }
+    base::codec::ensure(is_permitted)?;
+    let write = command.slice_ref(reader.rest());
+    Ok((Write::split_grant(&write).0, Write::decode(&write)?))
 }
 
 impl Containers {

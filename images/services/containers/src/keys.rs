@@ -71,7 +71,7 @@ pub(super) fn answer(
         (Outcome::Failed(error), _) if *error == NO_LEASE => wasi::Reply::Unavailable,
         (Outcome::Failed(error), _) => match error.code() {
             ErrorCode::Full | ErrorCode::OutOfMemory => wasi::Reply::Full,
-            ErrorCode::Invalid => wasi::Reply::Denied,
+            ErrorCode::Invalid | ErrorCode::Forbidden => wasi::Reply::Denied,
             _ => wasi::Reply::Unknown,
         },
         _ => wasi::Reply::Unknown,

@@ -9,6 +9,7 @@ mod arguments;
 mod checks;
 mod definition;
 mod fencing;
+mod identities;
 mod instances;
 mod keys;
 mod lifecycle;
@@ -66,6 +67,8 @@ use snapshots::Snapshots;
 use tunnels::Tunnels;
 use uploads::Uploads;
 
+/// The version of the cluster from which containers may have users and secrets.
+const IDENTITIES_VERSION: u32 = 9;
 /// The tag of its requests to the disk.
 const DISK_TAG: u64 = 1;
 
@@ -97,6 +100,7 @@ pub struct Containers {
     tunnels: Tunnels,
     migrations: Migrations,
     fences: Fences,
+    identities: identities::Identities,
     instances: Instances,
     logs: Logs,
     snapshots: Snapshots,
@@ -161,6 +165,10 @@ impl Containers {
             tunnels: Tunnels::new(id, probe, seed),
             migrations: Migrations::default(),
             fences: Fences::default(),
+            identities: identities::Identities {
+                key: start.sealing.cloned(),
+                ..Default::default()
+            },
             instances: Instances::default(),
             logs: Logs::new(log_bytes),
             snapshots: Snapshots::new(probe.clone(), seed),
@@ -319,6 +327,7 @@ impl Service for Containers {
                 (self.memory.is_recalled, self.is_state_changed) = (is_blocked, true);
                 self.scheduler.handle_store_blocked(is_blocked);
             }
+            Event::Security(state) => self.identities.state = state.clone(),
             Event::Entropy(entropy) => self.secret = secret_of(entropy),
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),
@@ -456,7 +465,7 @@ impl StateMachine for Containers {
         encode_outcome(&outcome).into()
     }
 
-    fn as_write(&self, command: &Bytes) -> Option<Write> {
+    fn as_write(&self, command: &Bytes) -> Option<(acl::Grant, Write)> {
         let is_owner = |node, epoch| self.scheduler.state().is_owner(node, epoch);
         #[cfg(feature = "slicing")]
         let is_owner = |node, epoch| is_owner(node, epoch) || self.slicer.ignores_epochs();
@@ -464,7 +473,8 @@ impl StateMachine for Containers {
     }
 
     fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        if version < VERSION { Command::decode(command).ok()?.extension() } else { None }
+        let command = (version < IDENTITIES_VERSION).then(|| Command::decode(command).ok())??;
+        command.identity_extension().or(command.extension().filter(|_| version < VERSION))
     }
 
     fn handle_store_bytes(&mut self, bytes: u64) {

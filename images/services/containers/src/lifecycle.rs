@@ -139,7 +139,10 @@ impl Containers {
         let (epoch, unix_nanos) =
             (assignment.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
         let seed = hasher.finish().0;
-        match self.runs.start(assignment.clone(), program, seed, unix_nanos, now) {
+        let secrets = self.identities.secrets(&assignment.revision.template);
+        match secrets.and_then(|it| {
+            self.runs.start(assignment.clone(), program, (seed, &it), unix_nanos, now)
+        }) {
             Ok(()) => {
                 self.scheduler.handle_event(epoch, Event::Started, now);
                 self.allow_for_start(epoch, now);
@@ -333,7 +336,11 @@ impl Containers {
                     let refusal = if keeps_running && !self.scheduler.has_lease(now) {
                         Some(Outcome::Failed(keys::NO_LEASE))
                     } else {
-                        fences.access(access, request, owner, outbox)
+                        let template = &run.assignment.revision.template;
+                        let allow = |command: &_| {
+                            self.identities.grant(template, access.operation, command)
+                        };
+                        fences.access(access, request, owner, &allow, outbox)
                     };
                     if let Some(outcome) = refusal {
                         keys::answer(process, ticket, access.operation, &outcome, now);

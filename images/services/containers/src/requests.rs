@@ -78,6 +78,7 @@ impl Containers {
             self.outbox.respond(id, Response::Usage);
             return Ok(());
         };
+        self.check_caller(&request)?;
         match request.command {
             "status" => {
                 self.outbox.respond(id, views::status(self, now).into());
@@ -96,7 +97,11 @@ impl Containers {
             }
             _ => {}
         }
-        match changes::command(&request)? {
+        let command = changes::command(&request)?;
+        if let Some(Command::PutContainer { specification, .. }) = &command {
+            self.identities.check_new(&specification.template, &request.caller)?;
+        }
+        match command {
             // A node that has not joined is a special case of draining, which only a read can tell.
             Some(command)
                 if !arguments::is_dry_run(&request) && !request.command.starts_with("drain") =>
@@ -181,6 +186,7 @@ impl Containers {
         request: &Request,
         now: Instant,
     ) -> Result<(), ServiceError> {
+        self.check_caller(request)?;
         let response = match (request.command, changes::command(request)?) {
             ("logs", _) => return self.read_log(id, request),
             ("migrate", _) => return self.request_migration(id, request),

@@ -185,7 +185,7 @@ impl RunningReplicas {
         &mut self,
         assignment: Assignment,
         program: Rc<Program>,
-        seed: [u8; 32],
+        (seed, secrets): ([u8; 32], &[(&str, Vec<u8>)]),
         unix_nanos: u64,
         now: Instant,
     ) -> Result<(), String> {
@@ -203,13 +203,26 @@ impl RunningReplicas {
             unix_nanos,
             limits,
         };
-        let process = Process::new(program, &config, seed, now).map_err(limits::explain_start)?;
+        let mut process =
+            Process::new(program, &config, seed, now).map_err(limits::explain_start)?;
+        for (name, value) in secrets {
+            process.add_secret(name, value).map_err(limits::explain_start)?;
+        }
         let virtual_time = self.turns.ahead_by(TIMER_LEAD);
         self.add(
             RunningReplica { virtual_time, ..RunningReplica::new(assignment, process, now) },
             now,
         );
         Ok(())
+    }
+
+    /// What the replicas of a container on this node run, which may have outlived it.
+    pub(super) fn revisions_of<'a>(
+        &'a self,
+        name: &'a sched::Name,
+    ) -> impl Iterator<Item = &'a sched::state::Revision> {
+        let assignments = self.runs.values().map(|run| &run.assignment);
+        assignments.filter(move |it| it.replica.container == *name).map(|it| &*it.revision)
     }
 
     pub(super) fn add(&mut self, mut run: RunningReplica, now: Instant) {

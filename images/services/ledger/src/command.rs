@@ -67,7 +67,7 @@ impl Command {
     /// # Errors
     /// If an argument is wrong.
     pub(super) fn parse(request: Request) -> Result<Command, ServiceError> {
-        let Request { command, arguments } = request;
+        let Request { command, arguments, .. } = request;
         Ok(match (command, arguments.as_slice()) {
             ("ledger.append", [entry]) => Command::Append(entry.clone()),
             ("ledger.append", [entry, client, sequence, signature]) => {
@@ -164,7 +164,7 @@ mod tests {
 
     fn parse(command: &'static str, arguments: &str) -> Result<Command, ServiceError> {
         let arguments = arguments.split_whitespace().map(|word| Bytes::from(String::from(word)));
-        Command::parse(Request { command, arguments: arguments.collect() })
+        Command::parse(Request::new(command, arguments.collect()))
     }
 
     #[test]

@@ -8,8 +8,8 @@ use kv::command::Spec;
 use net::http;
 use service::query::parameters;
 use service::{
-    Account, Definition, ErrorCode, Route, ServiceError, ShellCommand, Start, Started, Stop,
-    VolumeDefinition,
+    Account, Area, Definition, ErrorCode, Permission, Route, ServiceError, ShellCommand, Start,
+    Started, Stop, VolumeDefinition,
 };
 use store::Kind;
 use wire::ServiceId;
@@ -19,9 +19,24 @@ use super::{LedgerService, Region};
 /// The ledger's service definition.
 pub const DEFINITION: Definition = Definition {
     redis: &[
-        Spec::of_service("ledger.append", -2, true, ("ledger", "Append an entry to the ledger")),
-        Spec::of_service("ledger.get", 2, false, ("ledger", "Get the entry at a position")),
-        Spec::of_service("ledger.proof", 2, false, ("ledger", "Get an entry with its certificate")),
+        Spec::of_service(
+            "ledger.append",
+            -2,
+            Area::Ledger.change().of_command("ledger.append"),
+            ("ledger", "Append an entry to the ledger"),
+        ),
+        Spec::of_service(
+            "ledger.get",
+            2,
+            Area::Ledger.read().of_command("ledger.get"),
+            ("ledger", "Get the entry at a position"),
+        ),
+        Spec::of_service(
+            "ledger.proof",
+            2,
+            Area::Ledger.read().of_command("ledger.proof"),
+            ("ledger", "Get an entry with its certificate"),
+        ),
     ],
     shell: SHELL,
     routes: &[
@@ -29,8 +44,10 @@ pub const DEFINITION: Definition = Definition {
         Route::page("/v1/ledger/keys", "ledger.keys"),
         Route::new("POST", "/v1/machine/ledger/invitation", "ledger.invite", |request, _| {
             parameters(request, &["node", "key"])
-        }),
-        Route::new("POST", "/v1/machine/ledger/link", "ledger.link", entry),
+        })
+        .needing(Permission::MACHINE),
+        Route::new("POST", "/v1/machine/ledger/link", "ledger.link", entry)
+            .needing(Permission::MACHINE),
         Route::page("/v1/ledger/members", "ledger.members"),
         Route::new("GET", "/v1/ledger/consistency", "ledger.consistency", |request, _| {
             parameters(request, &["from", "to"])
@@ -52,7 +69,7 @@ pub const DEFINITION: Definition = Definition {
         disk.partitions.extend(region.into_iter().flat_map(Region::partitions));
     },
     signs: true,
-    ..Definition::new("bft", ServiceId::BFT, start)
+    ..Definition::new("bft", Area::Ledger, ServiceId::BFT, start)
 };
 
 const fn volume(kind: Kind) -> VolumeDefinition {
@@ -60,10 +77,10 @@ const fn volume(kind: Kind) -> VolumeDefinition {
 }
 
 const SHELL: &[ShellCommand] = &[
-    ShellCommand::new("bft status", "", "bft.status", "state of this node's ledger replica"),
-    ShellCommand::new("bft views", "", "bft.views", "current view and next primary"),
-    ShellCommand::new("bft consensus", "", "bft.consensus", "sequence numbers in progress"),
-    ShellCommand::new(
+    ShellCommand::report("bft status", "", "bft.status", "state of this node's ledger replica"),
+    ShellCommand::report("bft views", "", "bft.views", "current view and next primary"),
+    ShellCommand::report("bft consensus", "", "bft.consensus", "sequence numbers in progress"),
+    ShellCommand::report(
         "bft checkpoints",
         "",
         "bft.checkpoints",
@@ -71,11 +88,13 @@ const SHELL: &[ShellCommand] = &[
     ),
     ShellCommand::new("bft verify", "[again]", "bft.verify", "verify the ledger on this disk"),
     #[cfg(feature = "adversary")]
-    ShellCommand::new("bft adversary", "LIE|off", "bft.adversary", "make this node lie"),
+    ShellCommand::new("bft adversary", "LIE|off", "bft.adversary", "make this node lie")
+        .needing(Permission::MACHINE),
     ShellCommand::new("ledger append", "ENTRY", "ledger.append", "append an entry, for good"),
-    ShellCommand::new("ledger dismiss", "NODE", "ledger.dismiss", "consent to a replica leaving"),
-    ShellCommand::new("ledger get", "POSITION", "ledger.get", "read an entry"),
-    ShellCommand::new(
+    ShellCommand::new("ledger dismiss", "NODE", "ledger.dismiss", "consent to a replica leaving")
+        .needing(Area::Members.change()),
+    ShellCommand::report("ledger get", "POSITION", "ledger.get", "read an entry"),
+    ShellCommand::report(
         "ledger proof",
         "POSITION",
         "ledger.proof",
@@ -125,4 +144,14 @@ fn start(mut start: Start<'_>) -> Started {
     service.dates = bft::Dates { own_ms: start.wall_ms, common_ms: start.wall_ms };
     service.observation.0 = Some(start.probe.clone());
     Ok(Some(service))
+}
+
+/// A call by which another service appends an entry. The outcome is the receipt.
+#[derive(Debug)]
+pub struct Append(pub Bytes);
+
+impl service::Call for Append {
+    fn callee(&self) -> ServiceId {
+        DEFINITION.messages
+    }
 }

@@ -78,7 +78,7 @@ use telemetry::Page;
 
 use command::Command;
 pub use compact::changes_proof;
-pub use definition::DEFINITION;
+pub use definition::{Append, DEFINITION};
 use disk_log::Log;
 use history::History;
 use inbox::Inbox;
@@ -328,6 +328,10 @@ impl Service for LedgerService {
 
     fn handle_event(&mut self, event: Event<'_>, now: Instant) {
         match event {
+            Event::Call(id, call) => {
+                let Append(entry) = *call.downcast().expect("it has one type of call");
+                self.execute_command(id, Command::Append(entry), now)
+            }
             Event::Message(from, content) => self.handle_message(from, content),
             Event::Disk(completion) => _ = self.handle_completion(completion, now),
             Event::Unreachable(peer) => self.handle_peer_unreachable(peer, now),

@@ -98,7 +98,7 @@ impl MachineService {
         }
     }
 
-    fn plan(&mut self, Request { command, arguments }: Request) -> Result<Job, ServiceError> {
+    fn plan(&mut self, Request { command, arguments, .. }: Request) -> Result<Job, ServiceError> {
         match (command, &arguments[..]) {
             ("read", [sector, count]) => self.read(sector, count),
             ("write", [sector, content]) => self.write(sector, content),

@@ -7,7 +7,7 @@ use base::codec::Codec;
 use bytes::Bytes;
 use net::http::{self, BodyRule};
 use service::query::parameters;
-use service::{Definition, Route, RouteArguments, invalid};
+use service::{Definition, Permission, Route, RouteArguments, invalid};
 use wire::ServiceId;
 
 use crate::images::Position;
@@ -20,25 +20,31 @@ const _: () = assert!(http::PART_BYTES.is_multiple_of(block::SECTOR_BYTES));
 /// The definition of the service.
 pub const DEFINITION: Definition = Definition {
     routes: &[
-        Route::page("/v1/machine", "status"),
+        Route::page("/v1/machine", "status").needing(Permission::MACHINE),
         Route::new("GET", "/v1/machine/disk", "read", |request, _| {
             parameters(request, &["sector", "count"])
-        }),
+        })
+        .needing(Permission::MACHINE),
         Route::new("PUT", "/v1/machine/disk", "write", sectors)
-            .taking(BodyRule { max_bytes: TRANSFER_MAX_BYTES, is_in_parts: false }),
+            .taking(BodyRule { max_bytes: TRANSFER_MAX_BYTES, is_in_parts: false })
+            .needing(Permission::MACHINE),
         Route::new("POST", "/v1/machine/disk/seize", "seize", |request, _| {
             parameters(request, &[])
-        }),
+        })
+        .needing(Permission::MACHINE),
         Route::new("PUT", "/v1/machine/image", "upload", part)
-            .taking(BodyRule { max_bytes: IMAGE_MAX_BYTES, is_in_parts: true }),
+            .taking(BodyRule { max_bytes: IMAGE_MAX_BYTES, is_in_parts: true })
+            .needing(Permission::MACHINE),
         Route::new("POST", "/v1/machine/image/try", "try", |request, _| {
             parameters(request, &["seconds"])
-        }),
+        })
+        .needing(Permission::MACHINE),
         Route::new("POST", "/v1/machine/image/confirm", "confirm", |request, _| {
             parameters(request, &[])
-        }),
+        })
+        .needing(Permission::MACHINE),
     ],
-    ..Definition::new("machine", ServiceId::new(12), |start| {
+    ..Definition::new("machine", service::Area::Members, ServiceId::new(12), |start| {
         Ok(Some(Box::new(MachineService::new(start.machine.clone(), start.blocks.clone()))))
     })
 };

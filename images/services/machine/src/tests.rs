@@ -38,7 +38,11 @@ impl World {
     /// The status of the response; 0 if the power has failed.
     fn ask(&mut self, command: &'static str, arguments: &[&[u8]]) -> u16 {
         let arguments = arguments.iter().copied().map(Bytes::copy_from_slice).collect();
-        self.service.handle_request(RequestId(1), Request { command, arguments }, Instant::ORIGIN);
+        self.service.handle_request(
+            RequestId(1),
+            Request::new(command, arguments),
+            Instant::ORIGIN,
+        );
         loop {
             match self.service.poll_effect(Instant::ORIGIN).unwrap() {
                 Effect::Respond(_, response) => return response.to_http().status,

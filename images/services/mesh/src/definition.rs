@@ -35,23 +35,28 @@ pub const DEFINITION: Definition = Definition {
         summary: "services or routes change",
     }),
     shell: &[
-        ShellCommand::new(
+        ShellCommand::report(
             "mesh status",
             "",
             "status",
             "this node's table, connections and failures",
         ),
-        ShellCommand::new(
+        ShellCommand::report(
             "mesh services",
             "",
             "services",
             "services and their instances in numbers",
         ),
-        ShellCommand::new("mesh health", "[SERVICE]", "health", "checks and breakers of instances"),
-        ShellCommand::new("mesh routes", "[NAME]", "routes", "rules and their requests"),
-        ShellCommand::new("mesh canary", "[NAME]", "canaries", "split, evidence and verdict"),
-        ShellCommand::new("mesh regions", "", "regions", "other regions and their summaries"),
-        ShellCommand::new(
+        ShellCommand::report(
+            "mesh health",
+            "[SERVICE]",
+            "health",
+            "checks and breakers of instances",
+        ),
+        ShellCommand::report("mesh routes", "[NAME]", "routes", "rules and their requests"),
+        ShellCommand::report("mesh canary", "[NAME]", "canaries", "split, evidence and verdict"),
+        ShellCommand::report("mesh regions", "", "regions", "other regions and their summaries"),
+        ShellCommand::report(
             "mesh explain",
             "METHOD URL [HEADER]...",
             "explain",
@@ -87,7 +92,7 @@ pub const DEFINITION: Definition = Definition {
         route("DELETE", REGION, "region.delete"),
     ],
     account: Account::Clients,
-    ..Definition::new("mesh", ServiceId::new(6), |start| {
+    ..Definition::new("mesh", service::Area::Mesh, ServiceId::new(6), |start| {
         Ok(Some(Box::new(MeshService::new(&start))))
     })
 };

@@ -38,22 +38,37 @@ pub const DEFINITION: Definition = Definition {
     redis: &[Spec::of_service(
         "trace.context",
         -2,
-        false,
+        service::Permission::ANY,
         ("trace", "Set the trace of the next command"),
     )],
     shell: &[
-        ShellCommand::new("trace status", "", "status", "what this node keeps, and for how long"),
-        ShellCommand::new("trace spans", "[KEY=VALUE]...", "spans", "latest traces of all nodes"),
-        ShellCommand::new("trace show", "ID", "show", "draw a trace"),
+        ShellCommand::report(
+            "trace status",
+            "",
+            "status",
+            "what this node keeps, and for how long",
+        ),
+        ShellCommand::report(
+            "trace spans",
+            "[KEY=VALUE]...",
+            "spans",
+            "latest traces of all nodes",
+        ),
+        ShellCommand::report("trace show", "ID", "show", "draw a trace"),
         ShellCommand::new("trace keep", "[COUNT|ID]", "keep", "trace recent requests afterwards"),
-        ShellCommand::new("trace latency", "", "latency", "percentiles of all nodes, by operation"),
+        ShellCommand::report(
+            "trace latency",
+            "",
+            "latency",
+            "percentiles of all nodes, by operation",
+        ),
         ShellCommand::new(
             "trace sampling",
             "[N/s|P%|off]",
             "sampling",
             "show or set this node's sampling",
         ),
-        ShellCommand::new("trace export", "", "export", "state of the OTLP exporter"),
+        ShellCommand::report("trace export", "", "export", "state of the OTLP exporter"),
     ],
     routes: &[
         Route::new("GET", "/v1/traces", "spans", arguments::of_query),
@@ -71,7 +86,7 @@ pub const DEFINITION: Definition = Definition {
         Route::new("PUT", "/v1/tracing/sampling", "sampling", arguments::of_body),
     ],
     exports_telemetry: true,
-    ..Definition::new("trace", telemetry::MESSAGES, start)
+    ..Definition::new("trace", service::Area::Trace, telemetry::MESSAGES, start)
 };
 
 struct TraceService {

@@ -137,7 +137,10 @@ mod tests {
         for (line, expected) in [
             ("sta", "start status"),
             ("--name a --state b do", "doctor down"),
-            ("down --", "--context --endpoint --help --name --state --token-file --version --wipe"),
+            (
+                "down --",
+                "--ca-file --context --endpoint --help --name --state --token-file --version --wipe",
+            ),
             ("restore a --no", "--nodes"),
             ("run a --no", "--no-move --no-port"),
             ("run ", ":files"),

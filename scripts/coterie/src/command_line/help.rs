@@ -3,7 +3,7 @@
 
 use clap::{Arg, Command, Subcommand};
 
-use crate::{backups, clusters, containers, installation, mesh, network, nodes};
+use crate::{backups, clusters, containers, installation, mesh, network, nodes, security};
 
 const TEXT_COLUMNS: usize = 100;
 /// What is left beside the name of an option.
@@ -14,6 +14,7 @@ pub(super) fn lay_out(grammar: Command, call: fn(&str) -> String) -> Command {
     let groups = [
         group(&grammar, "Clusters", clusters::Command::has_subcommand),
         group(&grammar, "Backups", backups::Command::has_subcommand),
+        group(&grammar, "Security", security::Command::has_subcommand),
         group(&grammar, "Nodes", nodes::Command::has_subcommand),
         group(&grammar, "Network", network::Command::has_subcommand),
         group(&grammar, "Service mesh", mesh::Command::has_subcommand),

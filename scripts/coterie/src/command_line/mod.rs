@@ -16,7 +16,7 @@ use launcher::program::{NAME, UsageError};
 use launcher::{image, script};
 use mesh::config::Name;
 
-use crate::{VERSION, backups, clusters, containers, installation, network, nodes};
+use crate::{VERSION, backups, clusters, containers, installation, network, nodes, security};
 pub(crate) use selection::{Reach, Selection};
 
 /// Creates and controls clusters of virtual machines
@@ -26,6 +26,8 @@ pub(crate) enum Command {
     Clusters(clusters::Command),
     #[command(flatten)]
     Backups(backups::Command),
+    #[command(flatten)]
+    Security(security::Command),
     #[command(flatten)]
     Nodes(nodes::Command),
     #[command(flatten)]

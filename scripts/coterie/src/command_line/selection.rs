@@ -37,7 +37,7 @@ const NEED_HYPERVISOR: [&str; 21] = [
 ];
 
 /// The options that select a remote cluster.
-pub(super) fn options() -> [Arg; 3] {
+pub(super) fn options() -> [Arg; 4] {
     [
         Arg::new("endpoint")
             .long("endpoint")
@@ -55,6 +55,11 @@ pub(super) fn options() -> [Arg; 3] {
             .value_name("FILE")
             .value_parser(absolute_path())
             .help("The file with its token (or the token in COTERIE_TOKEN)"),
+        Arg::new("ca-file")
+            .long("ca-file")
+            .value_name("FILE")
+            .value_parser(absolute_path())
+            .help("The certificate of its authority, for TLS (or COTERIE_CA)"),
     ]
 }
 
@@ -67,6 +72,7 @@ pub(crate) struct Selection {
     endpoints: Vec<String>,
     context: Option<String>,
     token_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
 }
 
 /// Where a remote cluster is.
@@ -96,6 +102,7 @@ impl Selection {
             endpoints: matches.get_many("endpoint").into_iter().flatten().cloned().collect(),
             context: matches.get_one("context").cloned(),
             token_file: matches.get_one("token-file").cloned(),
+            ca_file: matches.get_one("ca-file").cloned(),
         }
     }
 
@@ -125,10 +132,14 @@ impl Selection {
         if self.token_file.is_some() || access.token.is_none() {
             access.token = contexts::given_token(self.token_file.as_deref())?;
         }
-        selector.extend(
-            self.token_file
-                .map(|it| format!(" --token-file {}", script::escaped(&it.to_string_lossy()))),
-        );
+        if self.ca_file.is_some() || access.ca.is_none() && name.is_none() {
+            access.ca = contexts::given_authority(self.ca_file.as_deref())?;
+        }
+        for (option, file) in [("token-file", self.token_file), ("ca-file", self.ca_file)] {
+            selector.extend(
+                file.map(|it| format!(" --{option} {}", script::escaped(&it.to_string_lossy()))),
+            );
+        }
         remote::connect(name.as_deref(), selector, access)
     }
 

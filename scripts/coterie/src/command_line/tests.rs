@@ -42,7 +42,7 @@ fn commands_and_their_options() {
         ("restart web/2 --json", "Restart .. Some(2) .. is_json: true"),
         ("scale web 0", "Scale .. replicas: 0"),
         ("backup --verify a", "path: \"/ .. verify: true"),
-        ("restore a --verify --json", "path: \"/ .. verify: true, is_json: true"),
+        ("restore a --verify --json", "path: \"/ .. verify: true, key: None, is_json: true"),
         ("restore a --nodes 5 --memory 128", "nodes: Some(5) .. memory_mib: Some(128)"),
         ("recover --from 3 --into b --dry-run", "\"3\", into: Some(\"b\"), is_dry_run: true"),
         ("migrate web/2 --to 3", "Some(2) }, to: Some(\"3\"), is_dry_run: false"),

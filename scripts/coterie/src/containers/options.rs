@@ -75,6 +75,12 @@ pub(crate) struct Run {
     /// An environment variable; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     env: Vec<(String, String)>,
+    /// The user whose keys and channels the program has (default: 'default')
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// A secret, which the program reads from /run/secrets/NAME; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    secret: Option<Vec<String>>,
     /// Add the contents of this directory to the image; the program sees them at /
     #[arg(long, value_name = "DIR", value_parser = absolute_path())]
     pub(super) files: Option<PathBuf>,
@@ -146,6 +152,8 @@ impl Run {
             "image": image,
             "arguments": self.arguments,
             "environment": Value::from_iter(self.env.clone()),
+            "user": self.user,
+            "secrets": self.secret,
             "replicas": self.replicas,
             "priority": self.priority,
             "reserved": self.reserved,

@@ -99,7 +99,15 @@ fn read_user_data(path: &Path) -> anyhow::Result<Vec<u8>> {
         "it is larger than {} KiB",
         USER_DATA_MAX_BYTES >> 10
     );
-    node::Settings::parse(&UserData::parse(&bytes).map_err(anyhow::Error::msg)?.settings)?;
+    let found = UserData::parse(&bytes).map_err(anyhow::Error::msg)?;
+    let is_open = found.settings.contains("coterie.secure=no");
+    node::Settings::parse(&found.settings)?;
+    ensure!(
+        is_open || found.link_key.is_some(),
+        "the cluster would start locked, and that needs coterie.link_key; 'export TOOL DIR --node ...' writes \
+         user data with all keys. For a cluster that trusts its whole network, add coterie.secure=no"
+    );
+    node::Settings::parse_layers(&[UserData::DEFAULTS, &found.settings])?;
     Ok(bytes)
 }
 

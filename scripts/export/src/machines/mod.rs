@@ -18,12 +18,13 @@ use net::addresses::Attachment;
 use serde_json::{Value, json};
 
 use super::{Request, Tool};
+use launcher::cluster::master_key::{self, MasterKey};
 use launcher::cluster::members::NUMBER_MAX;
 use launcher::cluster::remote::{self, Access, contexts};
-use launcher::cluster::state::{Description, Folder, LedgerMembers, Reads};
+use launcher::cluster::state::{Description, Folder, Reads};
 use launcher::cluster::token::{self, Http};
 use launcher::cluster::up::{self, DISK_MIB_DEFAULT, NODES_MAX};
-use launcher::cluster::{append, enter, keys, status, tracing};
+use launcher::cluster::{append, enter, keys, link_keys, status, tracing, trust};
 use launcher::{file, interrupt, script};
 
 /// A boot loader with UEFI needs more than the 64 MiB of a local node.
@@ -40,6 +41,13 @@ pub(super) struct Options {
     /// With --node: the bridge of the hosts (default: vmbr0 for Proxmox, else br0)
     #[arg(long, value_name = "NAME", value_parser = parse_bridge)]
     pub(super) bridge: Option<String>,
+    /// With --node: do not lock the new cluster, so that Redis clients need neither TLS nor a user
+    #[arg(long = "open", conflicts_with = "is_secure")]
+    pub(super) is_open: bool,
+    /// With --node: the cluster's master key, or that of a backup for it (default: that of the context, or a
+    /// new one)
+    #[arg(long, value_name = "FILE", value_parser = launcher::arguments::absolute_path())]
+    pub(super) key: Option<PathBuf>,
 }
 
 fn parse_bridge(text: &str) -> Result<String, &'static str> {
@@ -83,6 +91,9 @@ struct Plan<'a> {
     request: &'a Request,
     cluster: Description,
     token: String,
+    /// New nodes of a cluster without encrypted links get no keys.
+    key: Option<MasterKey>,
+    is_locked: bool,
     /// The members that new nodes know at their first start, with their hosts.
     members: Vec<(u16, String)>,
     nodes: Vec<Node>,
@@ -110,16 +121,6 @@ pub(super) fn run(selected: &Folder, request: &Request) -> anyhow::Result<()> {
 
 fn entries(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
-}
-
-/// Warnings about what only applies to exports for hosts.
-pub(super) fn without_effect(options: &up::Options) -> impl Iterator<Item = String> {
-    let given = [
-        ("--disk-dir", options.disk_dir.is_some()),
-        ("--ledger-members fixed", options.ledger_members == Some(LedgerMembers::Fixed)),
-    ];
-    let given = given.into_iter().filter(|(_, is_given)| *is_given);
-    given.map(|(name, _)| format!("{name} has no effect with --node"))
 }
 
 fn check(request: &Request) -> anyhow::Result<()> {
@@ -176,11 +177,32 @@ fn write<'a>(
     if known.is_some() || remote::current().is_none() {
         let new = || Access { cluster: Some(plan.cluster.id.clone()), ..Access::default() };
         let mut access = Access { token: Some(plan.token.clone()), ..known.unwrap_or_else(new) };
+        access.key = plan.key.as_ref().map(MasterKey::to_text).or(access.key);
+        if remote::current().is_none() && plan.is_locked {
+            access.ca = plan.key.as_ref().map(|key| trust::to_pem(&trust::first_anchors(key)));
+        }
         let urls = plan.nodes.iter().map(|node| format!("http://{}", node.address.host));
         access.endpoints.extend(Vec::from_iter(urls.filter(|url| !access.endpoints.contains(url))));
         contexts::save(&plan.cluster.name, &access)?;
     }
     Ok(plan)
+}
+
+/// The master key of a running cluster, if its links are encrypted, and whether it is locked.
+fn key_of_running(
+    cluster: &Description,
+    folder: &Path,
+    request: &Request,
+) -> anyhow::Result<(Option<MasterKey>, bool)> {
+    let reports = Vec::from_iter(status::of(cluster).into_iter().filter_map(|it| it.raft));
+    if !reports.iter().any(|it| it["links"] == "encrypted") {
+        return Ok((None, false));
+    }
+    let own = Some(folder.join(master_key::FILE)).filter(|it| it.exists());
+    let key = master_key::current(request.machines.key.as_deref().or(own.as_deref()))?.context(
+        "new nodes need the cluster's master key; name keys/master of its first export with --key",
+    )?;
+    Ok((Some(key), reports.iter().any(|it| it["clients"] == "locked")))
 }
 
 impl<'a> Plan<'a> {
@@ -213,7 +235,12 @@ impl<'a> Plan<'a> {
         token::ensure(folder)?;
         let members = (1..).zip(addresses.iter().map(|it| it.host.clone())).collect();
         let token = token::read(folder).context("the token cannot be read")?;
-        Ok(Plan { request, cluster, token, members, nodes: Vec::new() })
+        if let Some(path) = &request.machines.key {
+            master_key::install(folder, &master_key::read(path)?)?;
+        }
+        let is_locked = !request.machines.is_open && request.options.is_secure != Some(false);
+        let key = Some(master_key::ensure(folder)?);
+        Ok(Plan { request, cluster, token, key, is_locked, members, nodes: Vec::new() })
     }
 
     /// Further nodes. Their numbers follow those of the cluster, and those of the folder, which may not have
@@ -244,7 +271,8 @@ impl<'a> Plan<'a> {
             "{} belongs to another cluster",
             folder.display()
         );
-        Ok(Plan { request, cluster, token, members, nodes: Vec::new() })
+        let (key, is_locked) = key_of_running(&cluster, folder, request)?;
+        Ok(Plan { request, cluster, token, key, is_locked, members, nodes: Vec::new() })
     }
 
     fn node(&self, id: u16, address: &Address, folder: &Path) -> anyhow::Result<Node> {
@@ -261,6 +289,10 @@ impl<'a> Plan<'a> {
             }
             let keys = Base64::encode_string(&fs::read(keys::path(folder, id))?);
             user_data += &format!("{}={keys}\n", bootdisk::KEYS_SETTING);
+        }
+        if let Some(key) = &self.key {
+            let key = Base64::encode_string(&link_keys::issue(key, &self.cluster, id)?);
+            user_data += &format!("{}={key}\n", bootdisk::LINK_KEY_SETTING);
         }
         let bytes = u64::from_str_radix(&self.cluster.id, 16)?.to_be_bytes();
         let mac = [2, bytes[0], bytes[1], bytes[2], bytes[3], id as u8]
@@ -285,6 +317,7 @@ impl<'a> Plan<'a> {
         ];
         let is_closed = options.http.unwrap_or(self.cluster.http) == Http::Token;
         words.extend(is_closed.then(|| "coterie.http=token".into()));
+        words.push(format!("coterie.secure={}", if self.is_locked { "yes" } else { "no" }));
         words.extend((options.reads == Some(Reads::Lease)).then(|| "coterie.reads=lease".into()));
         words.extend(options.dns.and_then(|it| it.0).map(|server| format!("coterie.dns={server}")));
         words.extend(options.ring_size.map(|size| format!("coterie.ring={size}")));
@@ -349,11 +382,18 @@ impl<'a> Plan<'a> {
             None => script::anywhere(&format!("--context {name} status")),
         };
         format!(
-            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\nThe files have secrets. \
-             Nothing between the nodes is encrypted, so they need a private network.\n",
+            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\nThe files have secrets. {}\n",
             request.tool.name(),
             status::align(&rows),
-            platforms::advice(request.tool, &in_folder(platforms::SHARED_DISK))
+            platforms::advice(request.tool, &in_folder(platforms::SHARED_DISK)),
+            match (self.is_locked, remote::current()) {
+                (true, None) => format!(
+                    "Keep a copy of {}: backups and new nodes need it.",
+                    in_folder(master_key::FILE)
+                ),
+                (true, Some(_)) => "Delete them once the machines exist.".into(),
+                (false, _) => super::NOT_LOCKED.into(),
+            }
         )
     }
 }

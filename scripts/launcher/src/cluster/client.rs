@@ -1,5 +1,7 @@
 //! Clients of the nodes: Redis and HTTP.
 
+mod encrypted;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -10,7 +12,11 @@ use serde_json::Value;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 
-use super::token;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
+
+use super::{remote, token, trust};
+pub use encrypted::Encrypted;
 
 /// How long a node may take for a report.
 pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,9 +25,20 @@ pub(super) const SHELL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
 
+/// A word in the reply of a locked cluster to a Redis client without TLS …
+const LOCKED_REPLY: &str = "TLS";
+/// … and the field in its response to an HTTP client.
+const LOCKED_FIELD: &str = "coterie-clients";
+
 /// Whether the node serves reads, which needs a majority.
 pub fn serves(address: SocketAddr, timeout: Duration) -> bool {
-    values(address, &[b"coterie:ready"], timeout).is_ok()
+    let read = || values(address, &[b"coterie:ready"], timeout);
+    let is_locked = |error: &anyhow::Error| error.to_string().contains(LOCKED_REPLY);
+    let read = read()
+        .or_else(|error| if is_locked(&error) && trust::repair() { read() } else { Err(error) });
+    // The owner may have taken the token's rights.
+    read.err()
+        .is_none_or(|error| ["NOAUTH", "NOPERM"].iter().any(|it| error.to_string().starts_with(it)))
 }
 
 /// Reads keys through the Redis port of a node, in one pipeline. A client library would be a quarter of the
@@ -34,16 +51,38 @@ pub(super) fn values(
     keys: &[&[u8]],
     timeout: Duration,
 ) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
-    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    let stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
-    let mut commands = Vec::new();
+    match trust::anchors() {
+        anchors if anchors.is_empty() => ask_for_values(stream, keys),
+        anchors => ask_for_values(Encrypted::connect(stream, anchors)?, keys),
+    }
+}
+
+fn ask_for_values(
+    mut stream: impl Read + Write,
+    keys: &[&[u8]],
+) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
+    let (token, mut commands) = (token::current(), Vec::new());
+    if let Some(token) = &token {
+        write!(commands, "AUTH {token}\r\n")?;
+    }
     for key in keys {
         write!(commands, "*2\r\n$3\r\nGET\r\n${}\r\n", key.len())?;
         commands.extend([key, &b"\r\n"[..]].concat());
     }
     stream.write_all(&commands)?;
-    let mut replies = BufReader::new(stream);
+    let (mut replies, mut login) = (BufReader::new(stream), String::new());
+    if token.is_some() {
+        // If that has failed, the user default may still read.
+        replies.by_ref().take(REPLY_LINE_MAX_BYTES).read_line(&mut login)?;
+        anyhow::ensure!(
+            !login.contains(LOCKED_REPLY),
+            "{}",
+            login.trim_start_matches('-').trim_end()
+        );
+    }
     keys.iter().map(|_| read_value(&mut replies)).collect()
 }
 
@@ -93,11 +132,21 @@ pub fn request(
     json: Option<&str>,
     timeout: Duration,
 ) -> anyhow::Result<(u16, String)> {
-    let (agent, url) = (agent(timeout), format!("http://{address}{path}"));
-    let response = match json {
-        Some(json) => agent.put(url).content_type("application/json").send(json),
-        None => agent.get(url).call(),
+    let url = format!("http://{address}{path}");
+    let send = || match json {
+        Some(json) => agent(timeout).put(&url).content_type("application/json").send(json),
+        None => agent(timeout).get(&url).call(),
     };
+    // Every command begins with such a request. In both cases, the node has not executed it.
+    let needs_trust = |it: &Result<Response<_>, _>| {
+        it.as_ref()
+            .map_or_else(encrypted::is_distrust, |it| it.headers().contains_key(LOCKED_FIELD))
+    };
+    let mut response = send();
+    if needs_trust(&response) && trust::repair() {
+        response = send();
+    }
+    anyhow::ensure!(!needs_trust(&response) || remote::current().is_none(), remote::NO_AUTHORITY);
     status_and_text(response)
 }
 
@@ -134,7 +183,8 @@ pub fn call(
     Ok((response.status().as_u16(), String::from_utf8(response.into_body())?))
 }
 
-/// An HTTP client for nodes, to which no status is an error. It sends the cluster's token.
+/// An HTTP client for nodes, to which no status is an error. It sends the cluster's token, and uses TLS if
+/// it knows the cluster's authority.
 pub fn agent(timeout: Duration) -> ureq::Agent {
     // The user's `http_proxy` may well name the mesh.
     let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
@@ -145,7 +195,9 @@ pub fn agent(timeout: Duration) -> ureq::Agent {
             .extend(field.clone().map(|field| (ureq::http::header::AUTHORIZATION, field)));
         next.handle(request)
     };
-    ureq::Agent::new_with_config(config.middleware(authorize).timeout_global(Some(timeout)).build())
+    let config = config.middleware(authorize).timeout_global(Some(timeout)).build();
+    let connector = ().chain(TcpConnector::default()).chain(encrypted::WhenTrusted);
+    ureq::Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
 /// Reads a response.

@@ -55,7 +55,10 @@ pub fn on_node(node: u16, command: &str) -> anyhow::Result<Answer> {
         .context("the outcome of the command is unknown")?
     {
         (status @ (200 | 400), output) => Ok(Answer { output, status: (status == 400).into() }),
-        (401 | 403, _) => Err(anyhow::anyhow!(remote::NO_TOKEN).context(NotRun)),
+        (401 | 403, _) if super::token::current().is_none() => {
+            Err(anyhow::anyhow!(remote::NO_TOKEN).context(NotRun))
+        }
+        (401 | 403, text) => Err(anyhow::anyhow!("{}", text.trim_end()).context(NotRun)),
         (_, text) => anyhow::bail!("{}", text.trim_end()),
     }
 }

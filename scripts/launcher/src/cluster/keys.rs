@@ -77,7 +77,10 @@ pub(super) fn read_secret(path: &Path) -> std::io::Result<[u8; KEY_BYTES]> {
 }
 
 /// Random bytes from the operating system.
-pub(super) fn new_secret() -> std::io::Result<[u8; KEY_BYTES]> {
+///
+/// # Errors
+/// If there are none.
+pub fn new_secret() -> std::io::Result<[u8; KEY_BYTES]> {
     read_secret("/dev/urandom".as_ref())
 }
 

@@ -1,23 +1,22 @@
-//! The keys that encrypt the links between nodes. The cluster's key signs that of each node, and never leaves
-//! the cluster's folder.
+//! The keys that encrypt the links between nodes. The master key vouches for that of each node.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use base::NodeId;
-use crypto::{LinkKey, SigningKey};
+use base::{ClusterId, NodeId};
+use crypto::LinkKey;
 use serde::{Deserialize, Serialize};
 
 use super::backup::collecting::cluster_id;
+use super::master_key::{self, MasterKey};
 use super::state::Description;
 use super::status::NodeStatus;
 use super::{append, keys};
 use crate::{file, image};
 
 const SETTING: &str = "coterie.links";
-const AUTHORITY: &str = "keys/cluster";
 const EXTENSION: &str = "link";
 
 /// What the nodes of a cluster are told about their links.
@@ -61,38 +60,33 @@ pub(super) fn setting(description: &Description, node: u16) -> String {
 /// # Errors
 /// If the cluster's key is lost, or a file cannot be written.
 pub fn ensure(folder: &Path, description: &Description, node: u16) -> anyhow::Result<()> {
-    let own = (cluster_id(description)?, NodeId::new(node).context("invalid node number")?);
-    let path = path(folder, node);
+    let (own, path) = (owner(description, node)?, path(folder, node));
     if fs::read(&path).is_ok_and(|mut file| LinkKey::take(own, &mut file).is_ok()) {
         return Ok(());
     }
-    let key = LinkKey::issue(&authority(folder)?, own, keys::new_secret()?);
+    let key = issue(&master_key::ensure(folder)?, description, node)?;
     // It need not be durable: the next start replaces a damaged one.
     let written = file::private().write(true).create(true).truncate(true).open(&path);
     written.and_then(|mut file| file.write_all(&key)).with_context(|| format!("{}", path.display()))
 }
 
-/// The cluster's key, which is created with the first key of a node.
-fn authority(folder: &Path) -> anyhow::Result<SigningKey> {
-    let path = folder.join(AUTHORITY);
+/// Whether a node of the cluster in this folder has a key.
+pub(super) fn exist(folder: &Path) -> bool {
     let is_of_link = |it: fs::DirEntry| it.path().extension().is_some_and(|it| it == EXTENSION);
-    let is_used =
-        || fs::read_dir(folder.join("keys")).is_ok_and(|all| all.flatten().any(is_of_link));
-    let mut secret = match keys::read_secret(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound && !is_used() => {
-            let secret = keys::new_secret()?;
-            file::create_private_folder(&folder.join("keys"))?;
-            file::replace(&path, &secret, file::PRIVATE)?;
-            secret
-        }
-        secret => secret.with_context(|| {
-            format!(
-                "cannot read the cluster's key {AUTHORITY}; put it back, or stop all nodes and delete it \
-                 together with keys/*.{EXTENSION}, which makes new keys"
-            )
-        })?,
-    };
-    Ok(SigningKey::take(&mut secret))
+    fs::read_dir(folder.join("keys")).is_ok_and(|all| all.flatten().any(is_of_link))
+}
+
+/// The file of a new key for a node.
+///
+/// # Errors
+/// If the number or the cluster's ID is invalid.
+pub fn issue(master: &MasterKey, description: &Description, node: u16) -> anyhow::Result<Vec<u8>> {
+    let own = owner(description, node)?;
+    Ok(LinkKey::issue((&master.link_authority(own.0), &master.sealing()), own, keys::new_secret()?))
+}
+
+fn owner(description: &Description, node: u16) -> anyhow::Result<(ClusterId, NodeId)> {
+    Ok((cluster_id(description)?, NodeId::new(node).context("invalid node number")?))
 }
 
 /// What the nodes that answer say about their links. Older versions say nothing.
@@ -140,7 +134,7 @@ mod tests {
             let second = key(2).unwrap();
             assert!(second != first && of_cluster(&second) == of_cluster(&first));
         }
-        fs::remove_file(folder.join(AUTHORITY)).unwrap();
+        fs::remove_file(folder.join(master_key::FILE)).unwrap();
         assert_eq!(key(1).unwrap(), first);
         assert!(key(3).unwrap_err().to_string().contains("put it back"));
         [1, 2].into_iter().for_each(|node| fs::remove_file(path(folder, node)).unwrap());

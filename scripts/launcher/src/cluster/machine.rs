@@ -223,7 +223,8 @@ pub fn settings(
         description.id,
         super::tracing::settings(description)
             + &super::token::settings(description, Path::new("."))
-            + &link_keys::setting(description, node),
+            + &link_keys::setting(description, node)
+            + &super::trust::setting(),
         super::append::of_node(&description.append, node)
     )
 }

@@ -23,6 +23,7 @@ pub mod launch;
 pub mod link_keys;
 pub mod logs;
 pub mod machine;
+pub mod master_key;
 pub mod members;
 pub mod membership;
 pub mod mesh;
@@ -48,6 +49,7 @@ mod strays;
 pub mod supervisor;
 pub mod token;
 pub mod tracing;
+pub mod trust;
 pub mod up;
 pub mod upgrade;
 

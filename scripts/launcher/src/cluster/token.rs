@@ -159,7 +159,11 @@ pub fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
     print(link(description, node.node)?, Some(&absolute(Path::new(FILE))?), is_json)
 }
 
-fn print(url: String, file: Option<&Path>, is_json: bool) -> anyhow::Result<()> {
+/// Prints a link to the console, and where the token is.
+///
+/// # Errors
+/// If the output is closed.
+pub fn print(url: String, file: Option<&Path>, is_json: bool) -> anyhow::Result<()> {
     let report =
         json!({ "url": url, "token": current(), "token_file": file.map(Path::to_string_lossy) });
     Ok(writeln!(std::io::stdout(), "{}", if is_json { report.to_string() } else { url })?)

@@ -13,7 +13,7 @@ use super::process::{self, Role};
 use super::state::{Accel, Description, Folder, LedgerMembers, Machine, Net, Services};
 use super::{
     accel, boot, disks, keys, mesh, moved, paused, ports, removal, state_dir, status, supervisor,
-    token, tracing, upgrade,
+    token, tracing, trust, upgrade,
 };
 use crate::{image, interrupt, script};
 pub use options::{AccelOption, Options, check, check_disk, check_nodes};
@@ -86,15 +86,34 @@ pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
     let mut description = description;
     removal::catch_up(&folder, &mut description)?;
     write!(std::io::stdout(), "{}", status::to_table(&description, &status::of(&description)))?;
-    let port = description.resp_port(first);
-    writeln!(std::io::stdout(), "\nTry: redis-cli -p {port} set greeting hello")?;
-    let shell = script::on_this_cluster(&format!("shell {first}"));
-    writeln!(std::io::stdout(), "     {shell}")?;
-    match token::link(&description, first) {
-        Ok(link) => writeln!(std::io::stdout(), "\nWeb console: {link}")?,
+    show_next_steps(&description, first)
+}
+
+fn show_next_steps(description: &Description, node: u16) -> anyhow::Result<()> {
+    let (mut out, command) = (std::io::stdout(), script::on_this_cluster);
+    let shell = command(&format!("shell {node}"));
+    if trust::is_remembered() {
+        writeln!(
+            out,
+            "\nClients need TLS and a user.\nTry: {}\n     {shell}",
+            command("user add NAME --keys 'PREFIX*'")
+        )?;
+        return Ok(writeln!(out, "\nWeb console: {}", command("console"))?);
+    }
+    writeln!(
+        out,
+        "\nTry: redis-cli -p {} set greeting hello\n     {shell}",
+        description.resp_port(node)
+    )?;
+    match token::link(description, node) {
+        Ok(link) => writeln!(out, "\nWeb console: {link}")?,
         Err(reason) => eprintln!("note: {reason}"),
     }
-    Ok(())
+    Ok(writeln!(
+        out,
+        "Redis clients on this host need no password; '{}' changes that.",
+        command("secure")
+    )?)
 }
 
 /// Installing another version does not change a cluster, which may come as a surprise.
@@ -200,6 +219,12 @@ pub fn reconfigure(
     }
     if options.ovs_db.is_some() && options.ovs_db != known.ovs_db {
         differing.push("uses another Open vSwitch".into());
+    }
+    if options.is_secure == Some(true) && !folder.path().join(trust::FILE).exists() {
+        differing.push(format!(
+            "is not locked (change that with '{}')",
+            script::on_cluster(folder.name(), "secure")
+        ));
     }
     let disk_mib = options.disk_mib.unwrap_or(known.disk_mib);
     if disk_mib < known.disk_mib {
@@ -335,6 +360,9 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         super::link_keys::ensure(folder.path(), &description, node)?;
     }
     token::ensure(folder.path())?;
+    if options.is_secure == Some(true) {
+        trust::lock_from_start(folder.path(), &description.image)?;
+    }
     folder.save(&description)?;
     Ok(description)
 }

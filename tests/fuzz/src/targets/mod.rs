@@ -40,6 +40,7 @@ mod routed;
 mod sched;
 mod scsi;
 mod sealed;
+mod security;
 mod settings;
 mod store;
 mod stream;
@@ -106,6 +107,25 @@ pub(crate) const ALL: &[Target] = &[
         300,
         sealed::run,
     ),
+    target(
+        "tls",
+        "handshakes under attack: both sides agree, or one fails",
+        150,
+        security::handshake,
+    ),
+    target(
+        "certificates",
+        "damaged certificates and keys: refused, or usable",
+        3_000,
+        security::certificates,
+    ),
+    target(
+        "acl",
+        "rules and changes of users: what is read is written back",
+        20_000,
+        security::changes,
+    ),
+    target("encrypted_backup", "damaged files of age: none opens", 1_000, security::envelope),
     target("links", "frames in any order: no buffer is lost, memory is bounded", 5_000, links::run),
     target(
         "routed",

@@ -21,7 +21,11 @@ const STEPS_MAX: usize = 60;
 static KEYS: LazyLock<[LinkKey; 2]> = LazyLock::new(|| {
     [1, 2].map(|number| {
         let (own, authority) = ((CLUSTER, node(number)), SigningKey::take(&mut [7; 32]));
-        let mut file = LinkKey::issue(&authority, own, [number as u8; 32]);
+        let mut file = LinkKey::issue(
+            (&authority, &crypto::SealingKey::new([7; 32])),
+            own,
+            [number as u8; 32],
+        );
         LinkKey::take(own, &mut file).expect("it is new")
     })
 });

@@ -43,6 +43,8 @@ fn respond(path: &str) -> io::Result<String> {
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
         Ok(response)
+    } else if let Some(file) = path.strip_prefix("/size") {
+        Ok(format!("{}\n", fs::read(file)?.len()))
     } else if let Some(count) = path.strip_prefix("/lines/") {
         let count: u32 = count.parse().map_err(io::Error::other)?;
         Ok((0..count).map(|number| format!("line {number}\n")).collect())

@@ -39,6 +39,11 @@ pub fn closed(world: &mut World) -> Result<()> {
     run(world, "closed", &["--nodes", "1", "--http", "token"])
 }
 
+/// The web console of a locked cluster, through the proxy of `console` and with TLS.
+pub fn locked(world: &mut World) -> Result<()> {
+    run(world, "locked", &["--secure"])
+}
+
 /// A service of the mesh, by `NAME.localhost` and by a full host name.
 pub fn names(world: &mut World) -> Result<()> {
     run(world, "names", &["--nodes", "1"])

@@ -31,6 +31,7 @@ mod ledger;
 mod ledger_disks;
 mod ledger_members;
 mod libraries;
+mod locked;
 mod members;
 mod mesh;
 mod metrics;
@@ -168,6 +169,7 @@ pub const ALL: &[Test] = &[
     full("platforms", 180, hypervisors::boot_disk::platforms),
     full("routed-cluster", 600, hypervisors::routed::operated),
     full("routed-restore", 300, hypervisors::routed::restored),
+    full("routed-locked", 240, hypervisors::routed::locked),
     default("endpoint", 90, endpoint::local_cluster),
     full("kvm-q35", 600, hypervisors::kvm::q35),
     full("kvm-microvm", 600, hypervisors::kvm::microvm),
@@ -257,6 +259,7 @@ pub const ALL: &[Test] = &[
     default("curl", 60, curl::values),
     full("browser", 420, browser::three_nodes),
     full("browser-closed", 180, browser::closed),
+    full("browser-locked", 180, browser::locked),
     full("browser-looks", 420, browser::looks),
     full("browser-names", 120, browser::names),
     full("browser-32", 600, browser::many_nodes),
@@ -301,6 +304,11 @@ pub const ALL: &[Test] = &[
     full("running-copy", 60, old_disks::ledger_only),
     default("private-files", 60, security::private),
     default("encrypted-links", 90, security::links),
+    default("locked", 120, locked::from_open),
+    full("locked-life", 240, locked::life),
+    full("locked-rotation", 180, locked::rotation),
+    full("locked-storm", 180, locked::storm),
+    full("locked-libraries", 180, locked::libraries),
     full("same-number", 60, same_number::impostor),
     full("twins", 60, same_number::twin),
     default("gateway", 60, gateway::connections),

@@ -27,7 +27,7 @@ pub fn private(world: &mut World) -> Result<()> {
     cluster.run(&["capture", "1", "--stop"])?;
     ensure!(capture.exists(), "there is no capture");
     let own = cluster.folder().file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let files = ["*.img", "*.log", "*.pcap", "*.link", "cluster", "http-token"].map(|it| ("f", it));
+    let files = ["*.img", "*.log", "*.pcap", "*.link", "master", "http-token"].map(|it| ("f", it));
     for (kinds, names) in [("s", "*"), ("d", own.as_str())].into_iter().chain(files) {
         let open = shared(&cluster, kinds, names)?;
         ensure!(open.is_empty(), "others may use {open}");

@@ -11,7 +11,7 @@ use snow::resolvers::CryptoResolver;
 use snow::types;
 use zeroize::Zeroizing;
 
-use crate::link_key::public_key;
+use crate::public_key;
 use crate::{Cipher, DIGEST_BYTES, KEY_BYTES, LinkKey, Random, TAG_BYTES};
 
 /// For one handshake.

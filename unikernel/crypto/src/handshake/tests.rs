@@ -13,7 +13,11 @@ fn node(number: u16) -> NodeId {
 
 fn file(authority: u8, number: u16) -> Vec<u8> {
     let authority = SigningKey::take(&mut [authority; KEY_BYTES]);
-    LinkKey::issue(&authority, (CLUSTER, node(number)), [number as u8; KEY_BYTES])
+    LinkKey::issue(
+        (&authority, &crate::SealingKey::new([7; 32])),
+        (CLUSTER, node(number)),
+        [number as u8; KEY_BYTES],
+    )
 }
 
 fn key(number: u16) -> LinkKey {

@@ -9,6 +9,7 @@ use smoltcp::socket::tcp::State;
 
 use super::buffers::{of_tick, tick};
 use super::connection::Connection;
+use super::tls::Layer;
 use super::{ConnectionId, HostStack};
 
 /// How long a connection waits for its peer to close too …
@@ -49,6 +50,9 @@ impl Connection {
             self.position.read += count;
             self.linger.is_quiet &= self.ending == Ending::Dismissed;
         }
+        if !self.flush_session() {
+            return;
+        }
         // In LAST-ACK, smoltcp 0.14 ignores window updates and the answers to its probes.
         let (window, socket) = (self.position.window, self.socket_mut());
         if socket.state() != State::CloseWait || socket.send_queue() <= window.into() {
@@ -82,8 +86,7 @@ impl Connection {
 
     /// Both sides have closed the connection. Returns whether it stays until its data is read.
     pub(super) fn keep_remainder(&mut self) -> bool {
-        let stays =
-            matches!(self.ending, Ending::HalfClosed | Ending::Kept) && self.socket().can_recv();
+        let stays = matches!(self.ending, Ending::HalfClosed | Ending::Kept) && self.has_unread();
         if stays {
             self.ending = Ending::Kept;
         }
@@ -122,6 +125,9 @@ impl HostStack {
     fn end(&mut self, id: ConnectionId, ending: Ending) -> Option<()> {
         let connection = self.connections.get_mut(&id).filter(|it| it.ending < ending)?;
         (connection.ending, connection.is_full) = (ending, false);
+        if let Layer::Tls(tls) = &mut connection.layer {
+            tls.0.close();
+        }
         connection.wind_down();
         self.activate(id);
         self.note_news(id);

@@ -14,6 +14,7 @@ use smoltcp::wire::IpEndpoint;
 
 use super::buffers::{Buffers, Demand, SMALL_BYTES};
 use super::closing::{Ending, Linger};
+use super::tls::Layer;
 use super::transplant::Position;
 
 /// Approximate size of a connection's entries in the tables of the stack.
@@ -81,6 +82,7 @@ pub(super) struct Connection {
     pub(super) has_restarted: bool,
     pub(super) ending: Ending,
     pub(super) linger: Linger,
+    pub(super) layer: Layer,
     pub(super) buffers: Buffers,
     pub(super) demand: Demand,
     pub(super) position: Position,
@@ -104,6 +106,7 @@ impl Connection {
             has_restarted: false,
             ending: Ending::Open,
             linger: Linger::default(),
+            layer: Layer::Clear,
             buffers,
             demand: Demand::NONE,
             position: Position::default(),
@@ -148,9 +151,12 @@ impl Connection {
         // Once the user has closed its side too, the end is handled.
         let is_handled = self.ending != Ending::Open
             && matches!(socket.state(), State::CloseWait | State::LastAck);
-        let is_ending = !socket.may_recv() && !is_handled;
+        let (has_notified, is_shaking) =
+            self.session().map_or((false, false), |it| (it.has_peer_closed(), it.is_handshaking()));
+        let is_ending =
+            !socket.may_recv() && !is_handled || has_notified && self.ending == Ending::Open;
         self.phase == Phase::Open
             && self.ending < Ending::Closed
-            && (socket.can_recv() || is_ending || self.is_full && socket.can_send())
+            && (self.has_unread() || is_ending || self.is_full && socket.can_send() && !is_shaking)
     }
 }

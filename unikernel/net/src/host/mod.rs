@@ -22,6 +22,7 @@ mod neighbours;
 mod opening;
 mod receiving;
 mod streams;
+mod tls;
 mod too_big;
 mod transplant;
 
@@ -47,6 +48,7 @@ use datagrams::Datagrams;
 pub use dhcp::Lease;
 use neighbours::Neighbours;
 pub use opening::ConnectError;
+pub use tls::Need;
 
 /// Stands for the ports of outgoing connections in [`HostStack::set_room`].
 pub const OUTGOING: u16 = 0;
@@ -173,6 +175,11 @@ pub struct HostStack {
     counters: Counters,
     /// Whether a connection has found no room since [`HostStack::take_refusal`].
     has_refused: bool,
+    /// The memory of TLS, and whether there is more.
+    session_bytes: usize,
+    has_session_room: bool,
+    /// See [`HostStack::poll_stalled`].
+    stalled: Vec<ConnectionId>,
 }
 
 impl fmt::Debug for HostStack {
@@ -223,6 +230,9 @@ impl HostStack {
             events: VecDeque::new(),
             counters: Counters::default(),
             has_refused: false,
+            session_bytes: 0,
+            has_session_room: true,
+            stalled: Vec::new(),
         }
     }
 
@@ -291,8 +301,12 @@ impl HostStack {
     fn remove(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.remove(&id) else { return };
         self.addresses.remove(&connection.key);
+        self.stalled.retain(|other| *other != id);
         self.ports[connection.port].connections -= 1;
         self.news.remove(&id);
+        if let tls::Layer::Tls(tls) = &connection.layer {
+            self.session_bytes -= tls.1;
+        }
         self.unresolved.remove(&id);
         self.unserved.remove(&id);
         if let Some(due) = connection.due {
@@ -312,6 +326,8 @@ impl HostStack {
     fn note_progress(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let is_outgoing = connection.phase == Phase::Connecting;
+        let has_session = connection.session().is_some_and(|it| !it.output().is_empty());
+        connection.flush_session();
         if connection.has_opened() {
             self.unserved.remove(&id);
             if is_outgoing {
@@ -320,6 +336,9 @@ impl HostStack {
                 self.counters.accepted += 1;
                 self.events.push_back(Event::Accepted(id, connection.key.0));
             }
+        }
+        if has_session {
+            self.count_session(id);
         }
         self.note_news(id);
         self.activate(id);
@@ -374,6 +393,7 @@ impl HostStack {
         !self.has_work(now)
             && self.device.outgoing.is_empty()
             && self.events.is_empty()
+            && self.stalled.is_empty()
             && self.datagrams.received.is_empty()
     }
 

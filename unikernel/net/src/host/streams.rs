@@ -15,6 +15,11 @@ impl HostStack {
         Some(SocketAddr::new(remote.addr.into(), remote.port))
     }
 
+    /// The IPv4 address of the NIC, if it has one.
+    pub fn address(&self) -> Option<core::net::Ipv4Addr> {
+        self.interface.ipv4_addr().filter(|it| !it.is_unspecified())
+    }
+
     /// The local port.
     pub fn local_port(&self, connection: ConnectionId) -> Option<u16> {
         Some(self.connections.get(&connection)?.key.0)
@@ -28,12 +33,20 @@ impl HostStack {
 
     /// Number of unread bytes of a connection.
     pub fn readable(&self, connection: ConnectionId) -> usize {
-        self.socket(connection).map_or(0, Socket::recv_queue)
+        self.connections.get(&connection).map_or(0, |it| match it.session() {
+            Some(session) => session.plain().len(),
+            None => it.socket().recv_queue(),
+        })
     }
 
     /// Passes received data to `take`, which returns how many bytes it has consumed.
     pub fn receive(&mut self, id: ConnectionId, take: impl FnOnce(&[u8]) -> usize) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
+        if connection.session().is_some() {
+            let mut take = Some(take);
+            return self
+                .receive_decrypted(id, &mut |bytes| take.take().map_or(0, |take| take(bytes)));
+        }
         if !connection.socket().can_recv() {
             return;
         }
@@ -68,6 +81,9 @@ impl HostStack {
         else {
             return 0;
         };
+        if connection.session().is_some() {
+            return self.send_encrypted(id, bytes);
+        }
         if connection.note_demand(Direction::Send, bytes.len(), self.now) {
             self.grow(id);
             connection = self.connections.get_mut(&id).expect("growing closes no connection");
@@ -86,12 +102,16 @@ impl HostStack {
 
     /// How many of the bytes that were queued the peer has not acknowledged yet.
     pub fn unacknowledged(&self, connection: ConnectionId) -> usize {
-        self.socket(connection).map_or(0, Socket::send_queue)
+        let encrypted = self.session(connection).map_or(0, |it| it.output().len());
+        self.socket(connection).map_or(0, Socket::send_queue) + encrypted
     }
 
     /// Whether the peer has closed its side of the connection, and all of its data was read.
     pub fn is_finished(&self, connection: ConnectionId) -> bool {
-        self.socket(connection).is_none_or(|socket| !socket.may_recv() && !socket.can_recv())
+        self.connections.get(&connection).is_none_or(|it| match it.session() {
+            Some(session) if session.has_peer_closed() => session.plain().is_empty(),
+            _ => !it.socket().may_recv() && !it.has_unread(),
+        })
     }
 
     /// The same, even if there is unread data.
@@ -99,6 +119,7 @@ impl HostStack {
         use State::{CloseWait, Closed, Closing, LastAck, TimeWait};
         let state = self.socket(connection).map_or(Closed, Socket::state);
         matches!(state, CloseWait | LastAck | Closing | TimeWait | Closed)
+            || self.session(connection).is_some_and(tls::Session::has_peer_closed)
     }
 
     #[inline(always)]

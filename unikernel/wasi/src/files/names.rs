@@ -37,6 +37,23 @@ impl Files {
         Ok(inode)
     }
 
+    /// Creates the file `/run/secrets/NAME`, and its directories.
+    pub(crate) fn create_secret(&mut self, name: &str, value: &[u8]) -> Result<(), Errno> {
+        let mut parent = super::ROOT;
+        for folder in [&b"run"[..], b"secrets"] {
+            parent = match self.find(parent, folder) {
+                Some(found) => found,
+                None => self.create((parent, folder), Kind::Directory, &[], 0)?,
+            };
+            require(self.is_a(parent, Kind::Directory), Errno::NotDir)?;
+        }
+        let inode = match self.find(parent, name.as_bytes()) {
+            Some(_) => return Err(Errno::Exist),
+            None => self.create((parent, name.as_bytes()), Kind::File, &[], 0)?,
+        };
+        require(self.write(inode, 0, value, 0)? == value.len(), Errno::NoSpc)
+    }
+
     /// Gives an inode another name, which is free.
     pub(crate) fn link(&mut self, inode: Inode, place: Place<'_>, now: u64) -> Result<(), Errno> {
         let kind = self.metadata(inode).kind;

@@ -115,8 +115,8 @@ pub fn id(number: u16) -> NodeId {
 
 /// The commands of another service.
 static OTHERS: &[&[Spec]] = &[&[
-    Spec::of_service("other.add", 2, true, ("other", "adds")),
-    Spec::of_service("other.get", 2, false, ("other", "gets")),
+    Spec::of_service("other.add", 2, acl::Area::Mesh.change(), ("other", "adds")),
+    Spec::of_service("other.get", 2, acl::Area::Mesh.read(), ("other", "gets")),
 ]];
 
 pub fn command(line: &str) -> Command {
@@ -253,6 +253,7 @@ impl Cluster {
         }
         (node.applied, node.journal) = (applied, donor.journal.clone());
         node.service.finish_restore(now).expect("a snapshot is whole");
+        node.service.set_policy(Default::default(), now);
         self.snapshots += 1;
         self.drain();
     }
@@ -407,7 +408,9 @@ impl Cluster {
             Output::Reply { client, reply } => {
                 self.nodes[at].replies.entry(client).or_default().push_back(reply);
             }
-            Output::Call { question, command } => self.nodes[at].asked.push((question, command)),
+            Output::Call { question, command, .. } => {
+                self.nodes[at].asked.push((question, command))
+            }
             Output::Broadcast { bytes } => {
                 let others = (1..=self.nodes.len() as u16).filter(|other| id(*other) != from);
                 others.for_each(|other| self.send(from, id(other), bytes.clone()));

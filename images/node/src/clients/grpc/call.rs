@@ -12,7 +12,7 @@ use service::RequestId;
 
 use crate::clients::ConnectionKey;
 use crate::clients::pages::Pages;
-use crate::web::{self, Gate};
+use crate::web::{self, Gate, Transport};
 
 /// A message starts with a flag for compression, and its length.
 const PREFIX_BYTES: usize = 5;
@@ -69,18 +69,29 @@ impl Call {
         }
     }
 
-    pub(super) fn begin(&mut self, head: &RequestHead, is_end: bool, pages: &mut Pages) {
+    pub(super) fn begin(
+        &mut self,
+        head: &RequestHead,
+        is_end: bool,
+        transport: Transport,
+        pages: &mut Pages,
+    ) {
         let is_protobuf = matches!(
             head.fields.get("content-type"),
             Some(b"application/grpc" | b"application/grpc+proto")
         );
         (self.is_grpc, self.part.is_last) = (is_protobuf && head.method == "POST", is_end);
-        if let Err(refusal) = self.route(head, &pages.gate) {
+        if let Err(refusal) = self.route(head, transport, &pages.gate) {
             self.refuse(refusal, pages);
         }
     }
 
-    fn route(&mut self, head: &RequestHead, gate: &Gate) -> Result<(), Response> {
+    fn route(
+        &mut self,
+        head: &RequestHead,
+        transport: Transport,
+        gate: &Gate,
+    ) -> Result<(), Response> {
         if !self.is_grpc {
             return Err(Response::text(415, "this port takes only gRPC with HTTP/2; use HTTP/1.1"));
         }
@@ -96,7 +107,7 @@ impl Call {
             head.authority.len() + head.fields.as_lines().len() + size_of_val(&request.fields[..]);
         self.rule = route.body.unwrap_or(self.rule);
         self.coding = head.fields.get("grpc-encoding").map(|it| String::from_utf8_lossy(it).into());
-        gate.refusal(request).map_or(Ok(()), Err)
+        web::refusal(request, transport, gate).map_or(Ok(()), Err)
     }
 
     fn refuse(&mut self, refusal: Response, pages: &mut Pages) {

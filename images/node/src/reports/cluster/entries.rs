@@ -1,8 +1,10 @@
-//! `raft log`: the latest entries of the log, described in a few words. Values are never shown.
+//! `raft log`: the latest entries of the log, described in a few words. Values are never shown, and keys
+//! only to those who may read them.
 
 use alloc::format;
 use alloc::string::String;
 
+use acl::Caller;
 use base::LogIndex;
 use bytes::Bytes;
 use kv::command::{Transfer, Write};
@@ -21,13 +23,13 @@ pub(super) const LISTED_MAX: u64 = 100;
 const KEY_MAX: usize = 64;
 
 /// The last `count` entries, oldest first. They are decoded from Raft's cache, so writes do no work for this.
-pub(super) fn latest(raft: &RaftNode, count: u64) -> Listing {
+pub(super) fn latest(raft: &RaftNode, count: u64, caller: &Caller) -> Listing {
     let mut listing = Listing::new(&["index", "term", "kind", "is_committed", "bytes", "summary"]);
     let last = raft.last_index().0;
     let first = raft.first_index().0.max(last.saturating_sub(count) + 1);
     for index in (first..=last).map(LogIndex) {
         let (kind, bytes, summary) = match raft.entry_in_memory(index) {
-            Some(entry) => describe(&entry.payload),
+            Some(entry) => describe(&entry.payload, caller),
             None => ("unknown", None, "only on the disk".into()),
         };
         listing.push([
@@ -43,7 +45,7 @@ pub(super) fn latest(raft: &RaftNode, count: u64) -> Listing {
 }
 
 /// The kind of an entry, the size of its command, and what it does.
-fn describe(payload: &Payload) -> (&'static str, Option<usize>, String) {
+fn describe(payload: &Payload, caller: &Caller) -> (&'static str, Option<usize>, String) {
     let command = match payload {
         Payload::Noop => return ("noop", None, "a leader begins its term".into()),
         Payload::Configuration(members) => {
@@ -52,7 +54,9 @@ fn describe(payload: &Payload) -> (&'static str, Option<usize>, String) {
                 members.learners.iter().map(|id| format!(", learner {id}")).collect();
             return ("members", None, format!("voters{voters}{learners}"));
         }
-        Payload::Command(content) => return ("store", Some(content.len()), of_store(content)),
+        Payload::Command(content) => {
+            return ("store", Some(content.len()), of_store(content, caller));
+        }
         Payload::Named(command) => command,
     };
     let (kind, purpose) = match command.machine() {
@@ -68,13 +72,13 @@ fn describe(payload: &Payload) -> (&'static str, Option<usize>, String) {
         _ if part > 0 || command.goes_on() => {
             format!("part {} of a large command", u32::from(part) + 1)
         }
-        STORE => of_store(&content),
+        STORE => of_store(&content, caller),
         _ => purpose.into(),
     };
     (kind, Some(content.len()), summary)
 }
 
-fn of_store(content: &Bytes) -> String {
+fn of_store(content: &Bytes, caller: &Caller) -> String {
     let write = match Entry::decode(content) {
         Ok(Entry::Tick { .. }) => return "time passes".into(),
         Ok(Entry::Request { request, .. }) => Write::decode(&request.command),
@@ -82,7 +86,10 @@ fn of_store(content: &Bytes) -> String {
     };
     let Ok(write) = write else { return "malformed".into() };
     let (name, key, count) = name_and_keys(&write);
-    let Some(key) = key.map(|key| String::from_utf8_lossy(key)) else { return name.into() };
+    let Some(key) = key.filter(|key| caller.may_read(key)).map(|key| String::from_utf8_lossy(key))
+    else {
+        return name.into();
+    };
     // Control characters would reach the terminal of the shell.
     let shown = key.chars().take(KEY_MAX).map(|it| if it.is_control() { '\u{fffd}' } else { it });
     let cut = key.chars().nth(KEY_MAX).map(|_| '…');

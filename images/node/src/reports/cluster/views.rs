@@ -43,6 +43,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("persisted_index", status.persisted_index.0)
         .with("reads", if status.lease_reads { "lease" } else { "index" })
         .with("links", links.protection().name())
+        .with("clients", if view.security.policy.is_locked() { "locked" } else { "open" })
         .with("damage", damage(&status.damage))
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))
@@ -51,8 +52,24 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
 }
 
 /// What the node has run out of lately, on one line; null if nothing.
+/// The owner must renew certificates of another authority, and is warned this long before they expire.
+const EXPIRY_WARNING_DAYS: u64 = 30;
+
 fn warnings(view: &View<'_>) -> Option<Value> {
-    let texts: Vec<&str> = view.shortages.warnings(view.now).map(|(_, text)| text).collect();
+    let mut texts = Vec::from_iter(view.shortages.warnings(view.now).map(|(_, text)| text.into()));
+    for certificate in &view.security.certificates {
+        let (name, days) = (
+            &certificate.name,
+            certificate.expires().checked_sub(view.unix_seconds).map(|it| it / 86_400),
+        );
+        let when =
+            days.map_or("has expired".into(), |days| alloc::format!("expires in {days} days"));
+        if days < Some(EXPIRY_WARNING_DAYS) {
+            texts.push(alloc::format!(
+                "the certificate '{name}' {when}: replace it with 'coterie certificate set'"
+            ));
+        }
+    }
     (!texts.is_empty()).then(|| Value::text(texts.join(" | ")))
 }
 

@@ -1,5 +1,6 @@
 //! Pages of the keys with a prefix.
 
+use acl::Caller;
 use base::limits;
 use bytes::Bytes;
 use kv::KvMachine;
@@ -11,7 +12,7 @@ use shell::{Listing, Record, Value};
 const ROW_BYTES: usize = 40;
 
 /// The response to `GET /v1/kv`.
-pub(crate) fn page(arguments: &[Bytes], data: &KvMachine) -> Response {
+pub(crate) fn page(arguments: &[Bytes], caller: &Caller, data: &KvMachine) -> Response {
     let [prefix, cursor, limit] = arguments else { return Response::Usage };
     let limit = number("limit", limit, 1..=limits::PAGE_KEYS_MAX);
     match (number("cursor", cursor, 0..=u64::MAX), limit) {
@@ -19,17 +20,19 @@ pub(crate) fn page(arguments: &[Bytes], data: &KvMachine) -> Response {
         _ if data.is_restoring() => Response::RESTORING,
         (Ok(cursor), Ok(limit)) => {
             let limit = limit.unwrap_or(limits::PAGE_KEYS) as usize;
-            list(data, prefix, cursor.unwrap_or(0), limit).into()
+            list(data, (prefix, caller), cursor.unwrap_or(0), limit).into()
         }
     }
 }
 
-fn list(data: &KvMachine, prefix: &[u8], cursor: u64, limit: usize) -> Record {
+fn list(data: &KvMachine, (prefix, caller): (&[u8], &Caller), cursor: u64, limit: usize) -> Record {
     let mut keys = Listing::new(&["key", "version", "bytes"]);
     let (mut count, mut bytes) = (0, 0);
     let next = data.keys_with_prefix(prefix, cursor, &mut |key| {
         // Other keys have no path.
-        if let (Ok(text), Some(length)) = (str::from_utf8(key), data.value_length(key)) {
+        if let (Ok(text), Some(length)) = (str::from_utf8(key), data.value_length(key))
+            && caller.may_read(key)
+        {
             keys.push([Value::text(text), data.version(key).0.into(), length.into()]);
             (count, bytes) = (count + 1, bytes + key.len() + ROW_BYTES);
         }

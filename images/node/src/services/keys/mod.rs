@@ -11,7 +11,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::Instant;
 use bytes::Bytes;
 use kv::Reply;
-use kv::command::{Command, Read};
+use kv::command::{Command, Read, permission_of};
 use kv::service::versions;
 use service::{
     Definition, Effect, ErrorCode, Event, Outcome, Owner, Request, RequestId, Response, Route,
@@ -23,16 +23,20 @@ use wire::ServiceId;
 /// Everything that leads to the service.
 pub(crate) const DEFINITION: Definition = Definition {
     shell: &[
-        ShellCommand::new("kv get", "KEY", "get", "read a value"),
-        ShellCommand::new("kv set", "KEY VALUE", "set", "write a value"),
+        ShellCommand::new("kv get", "KEY", "get", "read a value").needing(permission_of("get")),
+        ShellCommand::new("kv set", "KEY VALUE", "set", "write a value")
+            .needing(permission_of("set")),
     ],
     routes: &[
-        Route::new("GET", "/v1/kv", "list", arguments::of_list),
-        Route::new("GET", "/v1/kv/KEY", "read", arguments::of_read),
-        Route::new("PUT", "/v1/kv/KEY", "put", arguments::of_put),
-        Route::new("DELETE", "/v1/kv/KEY", "delete", arguments::of_delete),
+        Route::new("GET", "/v1/kv", "list", arguments::of_list).needing(permission_of("scan")),
+        Route::new("GET", "/v1/kv/KEY", "read", arguments::of_read).needing(permission_of("get")),
+        Route::new("PUT", "/v1/kv/KEY", "put", arguments::of_put).needing(permission_of("set")),
+        Route::new("DELETE", "/v1/kv/KEY", "delete", arguments::of_delete)
+            .needing(permission_of("del")),
     ],
-    ..Definition::new("kv", ServiceId::KV, |_| Ok(Some(Box::new(Keys::default()))))
+    ..Definition::new("kv", service::Area::Members, ServiceId::KV, |_| {
+        Ok(Some(Box::new(Keys::default())))
+    })
 };
 
 const NO_KEY: Response = Response::Nothing("no such key");
@@ -64,6 +68,9 @@ const CATCH_UP: Command = Command::Read(Read::DbSize);
 /// The command of the store for a request, and what to remember about it.
 fn translate(mut request: Request, now: Instant) -> Result<(Command, Pending), ServiceError> {
     Ok(match (request.command, &request.arguments[..]) {
+        ("read", [key, ..]) if !request.caller.may_read(key) => {
+            return Err(service::forbidden(acl::Denied::Key));
+        }
         ("list", _) => (CATCH_UP, Pending::List(request)),
         ("read", [key, wait, timeout]) => {
             let (command, until) = match arguments::long_poll(wait, timeout)? {

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use kv::command::Spec;
 use raft::StateMachineId;
 use service::{
-    Definition, Delivery, Effect, ErrorCode, Event, MachineDefinition, Outcome, Position, Request,
-    RequestId, Response, Route, Service, ShellCommand, StateMachine, Ticket,
+    Area, Definition, Delivery, Effect, ErrorCode, Event, MachineDefinition, Outcome, Position,
+    Request, RequestId, Response, Route, Service, ShellCommand, StateMachine, Ticket,
 };
 use shell::{Record, Report};
 use telemetry::Page;
@@ -31,13 +31,20 @@ const MACHINE: StateMachineId = StateMachineId(0x7fff);
 pub(crate) const DEFINITION: Definition = Definition {
     machine: Some(MachineDefinition { id: MACHINE, since: 4, summary: "a visit is counted" }),
     redis: &[
-        Spec::of_service("visits.add", 1, true, ("visits", "Count a visit")),
-        Spec::of_service("visits.get", 1, false, ("visits", "Get the number of visits")),
+        Spec::of_service("visits.add", 1, Area::Members.change(), ("visits", "Count a visit")),
+        Spec::of_service(
+            "visits.get",
+            1,
+            Area::Members.read(),
+            ("visits", "Get the number of visits"),
+        ),
     ],
-    shell: &[ShellCommand::new("visits show", "", "visits.show", "where visits were counted")],
+    shell: &[ShellCommand::report("visits show", "", "visits.show", "where visits were counted")],
     routes: &[Route::page("/v1/visits", "visits.show")],
     absence: "this node does not count visits",
-    ..Definition::new("visits", ServiceId::new(200), |_| Ok(Some(Box::new(Visits::default()))))
+    ..Definition::new("visits", Area::Members, ServiceId::new(200), |_| {
+        Ok(Some(Box::new(Visits::default())))
+    })
 };
 
 /// Counts visits.

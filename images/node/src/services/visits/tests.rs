@@ -13,7 +13,7 @@ fn node(number: u16) -> NodeId {
 
 /// Sends a request. Returns its effect, which the node would carry out.
 fn ask(visits: &mut Visits, command: &'static str) -> Effect {
-    let request = Request { command, arguments: Vec::new() };
+    let request = Request::new(command, Vec::new());
     visits.handle_request(RequestId(7), request, Instant::ORIGIN);
     visits.effects.pop_back().expect("a request has an effect")
 }

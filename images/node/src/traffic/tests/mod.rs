@@ -23,6 +23,7 @@ const NOBODY: ClientCounts = ClientCounts {
     outgoing: 0,
     connection_bytes: 0,
     rejected: 0,
+    tls: crate::statistics::TlsCounts { established: 0, failed: 0 },
     http_bytes: 0,
     http_streams: 0,
     connections: 0,

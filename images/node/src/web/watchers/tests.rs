@@ -5,7 +5,14 @@ use super::*;
 const BYTES_MAX: usize = 8 * 1024;
 
 fn subjects(targets: &[impl ToString]) -> Vec<Subject> {
-    targets.iter().map(|it| Subject { target: it.to_string(), has_token: false }).collect()
+    targets
+        .iter()
+        .map(|it| Subject {
+            target: it.to_string(),
+            login: acl::Login::ANONYMOUS,
+            way: crate::web::Way::Clear,
+        })
+        .collect()
 }
 
 /// Carries out all tasks at this time, but does not write. Returns the rendered targets and dropped clients.

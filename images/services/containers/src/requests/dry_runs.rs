@@ -142,7 +142,7 @@ mod tests {
         let steps = |translated_bytes| {
             let body = alloc::format!(r#"{{"image": "a@sha256:{:064}"}}"#, 1).into();
             let arguments = arguments::join("a", &body, &[1, 9, translated_bytes]);
-            let request = Request { command: "container.put", arguments };
+            let request = Request::new("container.put", arguments);
             let (mut forecast, _) = begin(&state, &request, 1 << 20).unwrap();
             while forecast.advance() {}
             forecast.finish().steps.len()

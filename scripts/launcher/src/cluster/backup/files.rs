@@ -143,10 +143,12 @@ impl Drop for Draft {
 
 fn check_replaceable(path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(path.is_file(), "not a file; name the file that is to be written");
-    let mut start = Vec::new();
-    File::open(path)?.take(backup::FILE_MAGIC.len() as u64).read_to_end(&mut start)?;
+    let start = crate::file::read_start(path, 512)?;
+    // Any file of age begins in the same way.
+    let is_encrypted = start.starts_with(backup::ENVELOPE_MAGIC.as_bytes())
+        && memchr::memmem::find(&start, b"coterie-signature").is_some();
     anyhow::ensure!(
-        start.is_empty() || start == backup::FILE_MAGIC,
+        start.is_empty() || start.starts_with(backup::FILE_MAGIC) || is_encrypted,
         "the file exists, and is not a backup; delete it, or choose another name"
     );
     Ok(())
@@ -156,6 +158,13 @@ fn check_replaceable(path: &Path) -> anyhow::Result<()> {
 pub(in crate::cluster) fn scratch() -> anyhow::Result<File> {
     let file = Draft::beside(Path::new("scratch")).and_then(|draft| draft.file());
     file.context("cannot create a temporary file in the cluster's folder")
+}
+
+/// The same in the state directory, for commands without a cluster.
+pub(super) fn scratch_in_state() -> anyhow::Result<File> {
+    let home = crate::cluster::state_dir::state_home()?;
+    fs::create_dir_all(&home)?;
+    Ok(Draft::beside(&home.join("scratch"))?.file()?)
 }
 
 /// Renames a file or a folder, durably.

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use backup::Link;
+use backup::{Link, MasterKey};
 use serde_json::Value;
 
 use super::files::{self, Opened};
@@ -16,17 +16,22 @@ use crate::cluster::launch::{Progress, READY_TIMEOUT};
 use crate::cluster::remote::disk::RemoteDisk;
 use crate::cluster::remote::machine::{self, Machine};
 use crate::cluster::state::Description;
-use crate::cluster::{client, console, status};
-use crate::{interrupt, script};
+use crate::cluster::{client, console, status, trust};
+use crate::{clock, interrupt, script};
 
 const NOT_EMPTY: &str = "a backup is only restored into an empty cluster, and this one has";
 
 /// The working directory is the folder of the cluster.
-pub(super) fn fill(description: &Description, backup: &mut Opened) -> anyhow::Result<Restored> {
+pub(super) fn fill(
+    description: &Description,
+    backup: &mut Opened,
+    key: Option<&MasterKey>,
+) -> anyhow::Result<Restored> {
     let machines = description.node_numbers().map(|node| machine::of(description, node));
     let machines =
         machines.collect::<anyhow::Result<Vec<_>>>().context("all nodes must be running")?;
     check_room(description, backup, &machines)?;
+    let anchors = authorities(description, backup, key)?;
     if !machines.iter().any(|machine| machine.is_seized) {
         let state = collecting::committed_state(description)?.2.state;
         ensure!(backup.may_replace(&state), "{NOT_EMPTY} keys, services, containers or images");
@@ -34,11 +39,27 @@ pub(super) fn fill(description: &Description, backup: &mut Opened) -> anyhow::Re
             begin_ledger(description, &last.end)?;
         }
     }
+    let first = description.node_numbers().next().context("there are no nodes")?;
+    let is_locked = client::page(description.http(first), "/v1/console")?["is_locked"] == true;
+    if is_locked {
+        backup.lock(clock::since_1970().as_millis() as u64)?;
+    }
     let again = "the restore is not finished, and the cluster does not serve; repeat the command. To give up \
         instead, replace the disks of all nodes";
     let index = write_disks(description, backup).context(again)?;
     ledgers::keep(backup, Path::new(ledgers::FOLDER)).context(again)?;
+    if !anchors.is_empty() {
+        trust::remember(&[trust::anchors(), anchors].concat())?;
+    }
     restart(description)?;
+    if is_locked {
+        // The backup may be older than users.
+        super::super::containers::document(super::super::api::ask(
+            description,
+            "/v1/security/lock",
+            Some(""),
+        )?)?;
+    }
     comparing::compare(description, backup, index)
         .context("the cluster runs, but is not verified")?;
     Ok(Restored {
@@ -46,6 +67,26 @@ pub(super) fn fill(description: &Description, backup: &mut Opened) -> anyhow::Re
         folder: std::env::current_dir()?,
         warnings: Vec::new(),
     })
+}
+
+/// The authorities that commands must trust once the cluster has the state of the backup.
+fn authorities(
+    description: &Description,
+    backup: &Opened,
+    key: Option<&MasterKey>,
+) -> anyhow::Result<Vec<tls::Certificate>> {
+    let (state, first) = (backup.state(), security::Authorities::default());
+    let authorities = state.security().authorities;
+    if !state.is_confidential() && (authorities == first || trust::anchors().is_empty()) {
+        return Ok(Vec::new());
+    }
+    let key = key.context(restoring::NOT_SIGNED)?.sealing();
+    let (wanted, shown) = (authorities.anchors(&key), trust::fetch(description)?);
+    ensure!(
+        shown == first.anchors(&key) || shown == wanted,
+        "the backup needs a cluster with its own master key; create one with 'export TOOL DIR --node ... --key FILE'"
+    );
+    Ok(wanted)
 }
 
 fn check_room(

@@ -4,6 +4,7 @@
 pub mod collecting;
 mod comparing;
 mod copying;
+mod encryption;
 pub mod files;
 mod filling;
 pub mod ledgers;
@@ -17,16 +18,18 @@ use std::io::{BufWriter, IsTerminal, Seek, Write};
 use std::path::Path;
 
 use anyhow::Context;
-use backup::Backup;
+use backup::{Backup, MasterKey};
 use nix::fcntl::{Flock, FlockArg};
 use serde_json::json;
 
 use super::state::{Description, Folder};
 use super::up::{self, Options};
-use super::{remote, state_dir};
+use super::{master_key, remote};
 use crate::{interrupt, script};
+pub use encryption::Protection;
 use files::{Draft, Opened, Watched};
 pub use recovering::{Recover, recover};
+pub use report::date;
 
 /// The path that stands for standard input or output.
 const STREAM: &str = "-";
@@ -36,7 +39,13 @@ const STREAM: &str = "-";
 ///
 /// # Errors
 /// If no majority answers, or data is on no disk and that is not forced.
-pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyhow::Result<()> {
+pub fn back_up(
+    folder: &Folder,
+    path: &Path,
+    protection: &Protection,
+    is_forced: bool,
+    is_json: bool,
+) -> anyhow::Result<()> {
     let is_stream = path == STREAM;
     anyhow::ensure!(
         !(is_stream && std::io::stdout().is_terminal()),
@@ -50,8 +59,10 @@ pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> 
     interrupt::watch()?;
     let draft = if is_stream { Draft::beside(Path::new("stream"))? } else { Draft::create(path)? };
     let (collector, warnings) = collecting::from_running(&description)?;
+    let key = protection.key_for(&description, collector.state())?;
+    let plain = if key.is_some() { files::scratch()? } else { draft.file()? };
     files::announce("writing the backup");
-    let written = collector.write(BufWriter::new(Watched(draft.file()?)));
+    let written = collector.write(BufWriter::new(Watched(plain.try_clone()?)));
     let missing = written.with_context(|| format!("{}", path.display()))?.missing;
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     anyhow::ensure!(
@@ -61,12 +72,42 @@ pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> 
         report::list(&missing),
         script::on_this_cluster(&format!("backup {} --force", report::word(path)))
     );
+    let backup = open(plain.try_clone()?).context("the backup does not verify, and was deleted")?;
+    let (mut json, mut text) = describe(&backup, key.as_ref());
+    if let Some(key) = &key {
+        let kept = master_key::keep(key)?;
+        encryption::seal(key, plain, draft.file()?)
+            .with_context(|| format!("{}", path.display()))?;
+        json["key_file"] = json!(kept.to_string_lossy());
+        text += &format!(
+            "\nOnly {} opens it. Keep a copy of that file on another computer.\n",
+            kept.display()
+        );
+    }
     draft.file()?.sync_all().with_context(|| format!("{}", path.display()))?;
-    let backup = open(draft.file()?).context("the backup does not verify, and was deleted")?;
-    let mut json = report::to_json(backup.manifest());
     (json["file"], json["warnings"]) = (json!(path.to_string_lossy()), json!(warnings));
-    let text = report::to_text(backup.manifest());
-    if is_stream {
+    deliver(draft, path, is_json, (&json, &text))
+}
+
+/// What a backup contains: as JSON, and as text.
+fn describe(backup: &Opened, key: Option<&MasterKey>) -> (serde_json::Value, String) {
+    let (mut json, mut text) =
+        (report::to_json(backup.manifest()), report::to_text(backup.manifest()));
+    json["key"] = json!(key.map(MasterKey::name));
+    text.extend(
+        key.map(|key| format!("It is encrypted and signed with the master key {}.\n", key.name())),
+    );
+    (json, text)
+}
+
+/// Gives a finished backup its name, or writes it to standard output.
+fn deliver(
+    draft: Draft,
+    path: &Path,
+    is_json: bool,
+    (json, text): (&serde_json::Value, &str),
+) -> anyhow::Result<()> {
+    if path == STREAM {
         let mut file = draft.file()?;
         drop(draft);
         file.rewind()?;
@@ -79,7 +120,7 @@ pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> 
         return Ok(());
     }
     draft.publish()?;
-    print(is_json, &json, &format!("wrote and verified {}\n{text}", path.display()))
+    print(is_json, json, &format!("wrote and verified {}\n{text}", path.display()))
 }
 
 /// A backup records the size of the machines, which only the nodes of a remote cluster know.
@@ -104,11 +145,10 @@ fn to_mib(bytes: u64) -> u32 {
 ///
 /// # Errors
 /// If it is damaged.
-pub fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
-    let backup = open_path(path)?;
-    let mut json = report::to_json(backup.manifest());
+pub fn verify(path: &Path, key: Option<&Path>, is_json: bool) -> anyhow::Result<()> {
+    let (backup, key) = open_path(path, key)?;
+    let (mut json, text) = describe(&backup, key.as_ref());
     json["file"] = json!(path.to_string_lossy());
-    let text = report::to_text(backup.manifest());
     print(is_json, &json, &format!("{} is intact\n{text}", path.display()))
 }
 
@@ -119,7 +159,7 @@ pub fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
 /// If the cluster exists, or the backup is damaged or does not fit.
 pub fn restore(
     folder: &Folder,
-    path: &Path,
+    (path, key): (&Path, Option<&Path>),
     options: Options,
     is_json: bool,
 ) -> anyhow::Result<()> {
@@ -129,12 +169,12 @@ pub fn restore(
                 options == Options::default(),
                 "the options of 'up' do not apply to a remote cluster"
             );
-            let (mut backup, description) = (open_path(path)?, super::enter(folder)?);
+            let ((mut backup, key), description) = (open_path(path, key)?, super::enter(folder)?);
             interrupt::watch()?;
-            let restored = filling::fill(&description, &mut backup)?;
+            let restored = filling::fill(&description, &mut backup, key.as_ref())?;
             (backup, restored)
         }
-        None => create(folder, path, options)?,
+        None => create(folder, (path, key), options)?,
     };
     let (json, text) = restored.report(backup.manifest());
     let contents = report::to_text(backup.manifest());
@@ -143,15 +183,15 @@ pub fn restore(
 
 fn create(
     folder: &Folder,
-    path: &Path,
+    (path, key): (&Path, Option<&Path>),
     options: Options,
 ) -> anyhow::Result<(Opened, restoring::Restored)> {
     up::check(&options).map_err(anyhow::Error::msg)?;
     restoring::check_vacant(folder, |name| {
         script::on_cluster(name, &format!("restore {}", report::word(path)))
     })?;
-    let mut backup = open_path(path)?;
-    let plan = restoring::Plan::new(&backup, options)?;
+    let (mut backup, key) = open_path(path, key)?;
+    let plan = restoring::Plan::new(&backup, options, key)?;
     super::build_image(&plan.options)?;
     interrupt::watch()?;
     let restored = restoring::create(folder, &mut backup, &plan)?;
@@ -164,16 +204,15 @@ fn spool() -> anyhow::Result<File> {
         !std::io::stdin().is_terminal(),
         "it is a terminal; pipe a backup into this command"
     );
-    let home = state_dir::state_home()?;
-    std::fs::create_dir_all(&home)?;
-    let mut file = Draft::beside(&home.join("stream"))?.file()?;
+    let mut file = files::scratch_in_state()?;
     files::announce("reading the backup");
     std::io::copy(&mut std::io::stdin(), &mut Watched(file.try_clone()?))?;
     file.rewind()?;
     Ok(file)
 }
 
-fn open_path(path: &Path) -> anyhow::Result<Opened> {
+fn open_path(path: &Path, key: Option<&Path>) -> anyhow::Result<(Opened, Option<MasterKey>)> {
+    let open = |file| encryption::unseal(file, key).and_then(|(file, key)| Ok((open(file)?, key)));
     if path == STREAM {
         return spool().and_then(open).context("standard input");
     }

@@ -15,6 +15,7 @@ use super::files::{self, Opened, Watched};
 use super::restoring::{self, Plan, Restored};
 use super::{copying, report};
 use crate::cluster::config::UpArguments;
+use crate::cluster::master_key;
 use crate::cluster::starts;
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
@@ -97,7 +98,13 @@ pub fn recover(folder: Folder, recover: Recover) -> anyhow::Result<()> {
         true => eprint!("{}", survey.to_text(node)),
         false => super::print(false, &json, &survey.to_text(node))?,
     }
-    let plan = Plan::new(&survey.backup, options)?;
+    // A cluster of an earlier version has none.
+    let key = std::path::Path::new(master_key::FILE);
+    let plan = Plan::new(
+        &survey.backup,
+        options,
+        key.exists().then(|| master_key::read(key)).transpose()?,
+    )?;
     if is_dry_run {
         return super::print(is_json, &json, "\nNothing was changed.\n");
     }

@@ -60,7 +60,7 @@ pub(super) fn word(path: &Path) -> String {
 }
 
 /// A time in seconds since 1970, in UTC.
-pub(super) fn date(seconds: u64) -> String {
+pub fn date(seconds: u64) -> String {
     let text = crate::cluster::serial_log::date(seconds.saturating_mul(1_000));
     format!("{}Z", text.split('.').next().unwrap_or_default())
 }

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use backup::{INDEX_GAP, Manifest, NewCluster, Shape};
+use backup::{INDEX_GAP, Manifest, MasterKey, NewCluster, Shape};
 use base::LogIndex;
 use block::SECTOR_BYTES;
 use serde_json::{Value, json};
@@ -18,28 +18,41 @@ use super::settings::Settings;
 use super::{collecting, comparing, ledgers, report};
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
-use crate::cluster::{boot, disks, keys, launch, mesh, state_dir, status};
-use crate::{interrupt, script};
+use crate::cluster::{boot, disks, keys, launch, master_key, mesh, state_dir, status, trust};
+use crate::{clock, interrupt, script};
 
 /// Beside the folders of clusters. It is not a valid name of one.
 const STAGING: &str = ".restoring";
 /// So much of a machine's memory is not heap, at most.
 const NOT_HEAP_BYTES: usize = 10_752 << 10;
 
+pub(super) const NOT_SIGNED: &str = "this backup of a locked cluster, or of one with secrets, was decrypted by another \
+    program; restore the encrypted file, which has the signature";
+
 /// The new cluster.
 pub(super) struct Plan {
     pub(super) options: Options,
     shape: Shape,
     settings: Settings,
+    /// The master key, unless it gets a new one.
+    key: Option<MasterKey>,
 }
 
 impl Plan {
     /// Completes the options with those of the old cluster, and checks that the machines have enough room.
-    pub(super) fn new(backup: &Opened, given: Options) -> anyhow::Result<Plan> {
+    pub(super) fn new(
+        backup: &Opened,
+        given: Options,
+        key: Option<MasterKey>,
+    ) -> anyhow::Result<Plan> {
         let settings: Settings = serde_json::from_value(backup.manifest().settings.clone())
             .context("the settings in the backup are invalid")?;
+        ensure!(key.is_some() || !backup.state().is_confidential(), NOT_SIGNED);
         let may_grow = given.disk_mib.is_none();
         let mut options = given.or(settings.to_options().map_err(anyhow::Error::msg)?);
+        if backup.state().security().policy.is_locked() {
+            options.is_secure = Some(true);
+        }
         up::check(&options).map_err(anyhow::Error::msg)?;
         let memory_mib = options.memory_mib.unwrap_or(settings.memory_mib);
         check_memory(backup.manifest().contents.memory_bytes, memory_mib, settings.memory_mib)?;
@@ -59,7 +72,7 @@ impl Plan {
             eprintln!("{problem}; the new ones get {disk_mib} MiB");
         }
         options.disk_mib = Some(disk_mib);
-        Ok(Plan { options, shape: shape(disk_mib), settings })
+        Ok(Plan { options, shape: shape(disk_mib), settings, key })
     }
 }
 
@@ -141,7 +154,15 @@ pub(super) fn create(
     plan: &Plan,
 ) -> anyhow::Result<Restored> {
     let mut staging = Staging::new(folder)?;
+    if let Some(key) = &plan.key {
+        master_key::install(staging.folder.path(), key)?;
+    }
     let mut description = up::create(&staging.folder, &plan.options)?;
+    if plan.options.is_secure == Some(true) {
+        let key = master_key::ensure(staging.folder.path())?.sealing();
+        trust::write(staging.folder.path(), &backup.state().security().authorities.anchors(&key))?;
+        backup.lock(clock::since_1970().as_millis() as u64)?;
+    }
     let mut warnings = plan.settings.open_ports(&mut description);
     if backup.manifest().contents.containers > 0 && plan.settings.is_larger_than(&description) {
         let ps = script::on_cluster(folder.name(), "ps");

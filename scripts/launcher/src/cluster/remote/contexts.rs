@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Access;
 use crate::cluster::state::Folder;
-use crate::cluster::{state_dir, status, token};
+use crate::cluster::{master_key, state_dir, status, token};
 use crate::{file, script};
 
 const FOLDER: &str = ".contexts";
@@ -85,7 +85,9 @@ pub fn add(name: &str) -> anyhow::Result<()> {
     access
         .endpoints
         .extend(members.into_iter().filter_map(super::shown).map(|it| format!("http://{it}")));
-    access.token = access.token.or(find(name)?.and_then(|it| it.token));
+    let known = find(name)?.unwrap_or_default();
+    (access.token, access.ca) = (access.token.or(known.token), access.ca.or(known.ca));
+    access.key = known.key;
     save(name, &access)?;
     let (option, default) = (format!("--context {name}"), command(&format!("use {name}")));
     Ok(writeln!(stdout(), "added context '{name}'; select it with {option}, or with '{default}'")?)
@@ -125,6 +127,11 @@ pub fn remove(name: &str) -> anyhow::Result<()> {
     if is_in_use {
         remove_if_present(&folder()?.join(IN_USE))?;
     }
+    if let Some(key) =
+        find(name).ok().flatten().and_then(|it| master_key::MasterKey::parse(&it.key?))
+    {
+        eprintln!("the cluster's master key is kept as {}", master_key::keep(&key)?.display());
+    }
     remove_if_present(&path(name)?)?;
     Ok(writeln!(stdout(), "removed context '{name}'; its cluster is unchanged")?)
 }
@@ -151,7 +158,7 @@ pub fn list(is_json: bool) -> anyhow::Result<()> {
     let (mut rows, mut objects) =
         (vec![["NAME", "IN USE", "TOKEN", "ENDPOINTS"].map(String::from)], Vec::new());
     for name in names {
-        let Access { endpoints, token, cluster } = load(&name)?;
+        let Access { endpoints, token, cluster, .. } = load(&name)?;
         let (is_in_use, has_token) = (in_use().as_ref() == Some(&name), token.is_some());
         let word = |it| if it { "yes" } else { "no" }.to_owned();
         rows.push([name.clone(), word(is_in_use), word(has_token), endpoints.join(",")]);
@@ -172,9 +179,8 @@ pub fn given_token(file: Option<&Path>) -> anyhow::Result<Option<String>> {
     let (source, text) = match (file, std::env::var("COTERIE_TOKEN")) {
         (Some(path), _) => {
             let source = path.display().to_string();
-            let start = fs::File::open(path)
-                .and_then(|it| std::io::read_to_string(std::io::Read::take(it, 4_096)));
-            (source.clone(), start.context(source)?)
+            let start = file::read_start(path, 4_096).context(source.clone())?;
+            (source, String::from_utf8_lossy(&start).into_owned())
         }
         (None, Ok(text)) if !text.is_empty() => ("COTERIE_TOKEN".into(), text),
         (None, _) => return Ok(None),
@@ -182,4 +188,18 @@ pub fn given_token(file: Option<&Path>) -> anyhow::Result<Option<String>> {
     let text = text.trim_start_matches('\u{feff}').trim();
     ensure!(token::is_token(text), "{source} is not {}", token::RULE);
     Ok(Some(text.into()))
+}
+
+/// The certificates in the file of `--ca-file`, or else in the one that `COTERIE_CA` names.
+///
+/// # Errors
+/// If it has none.
+pub fn given_authority(file: Option<&Path>) -> anyhow::Result<Option<String>> {
+    let named = std::env::var_os("COTERIE_CA").filter(|it| !it.is_empty()).map(PathBuf::from);
+    let Some(path) = file.or(named.as_deref()) else { return Ok(None) };
+    let anchors =
+        file::read_start(path, 1 << 20).and_then(|pem| Ok(tls::Certificate::parse_all(&pem)?));
+    Ok(Some(crate::cluster::trust::to_pem(
+        &anchors.with_context(|| format!("{}", path.display()))?,
+    )))
 }

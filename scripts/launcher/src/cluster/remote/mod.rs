@@ -41,12 +41,18 @@ pub struct Access {
     pub token: Option<String>,
     /// Its identity, if that is known: addresses pass on to other machines.
     pub cluster: Option<String>,
+    /// The certificates of its authority, in PEM. With them, commands use TLS.
+    pub ca: Option<String>,
+    /// The text of its master key.
+    pub key: Option<String>,
 }
 
 /// The cluster of this process.
 pub struct Remote {
     /// The options that select it, for commands in messages.
     pub(crate) selector: String,
+    /// The name of its context.
+    context: Option<String>,
     access: Access,
     description: OnceLock<Description>,
     addresses: Mutex<Addresses>,
@@ -97,8 +103,16 @@ pub fn current() -> Option<&'static Remote> {
 /// # Errors
 /// If none of the endpoints answers, or the token is refused.
 pub fn connect(name: Option<&str>, selector: String, access: Access) -> anyhow::Result<Folder> {
+    let is_https = access.endpoints.iter().any(|url| url.starts_with("https://"));
+    ensure!(access.ca.is_some() || !is_https, NO_AUTHORITY);
     let (description, addresses) = Default::default();
-    let remote = CHOSEN.get_or_init(|| Remote { selector, access, description, addresses });
+    let remote = CHOSEN.get_or_init(|| Remote {
+        selector,
+        context: name.map(String::from),
+        access,
+        description,
+        addresses,
+    });
     let (address, console) = remote.find_best_informed()?;
     let folder = Folder::within(&state_dir::state_home()?.join(FOLDERS), &console.cluster)?;
     let mut description = describe(address, &console)?;
@@ -176,6 +190,21 @@ impl Remote {
 
     pub(super) fn token(&self) -> Option<&str> {
         self.access.token.as_deref()
+    }
+
+    /// Whether it was chosen by a context.
+    pub fn has_context(&self) -> bool {
+        self.context.is_some()
+    }
+
+    pub(super) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// Stores the certificates of its authority in its context.
+    pub(super) fn save_anchors(&self, pem: String) -> anyhow::Result<()> {
+        let Some(name) = &self.context else { return Ok(()) };
+        contexts::save(name, &Access { ca: Some(pem), ..contexts::load(name)? })
     }
 
     fn addresses(&self) -> MutexGuard<'_, Addresses> {
@@ -275,7 +304,10 @@ impl Remote {
 /// What to do about a missing token …
 pub const NO_TOKEN: &str =
     "this needs the cluster's token; give it with --token-file FILE, or in COTERIE_TOKEN";
-/// … and about another one.
+/// … about a locked cluster whose authority is unknown …
+pub(super) const NO_AUTHORITY: &str = "this needs the current certificate of the cluster's authority, which \
+    'ca' prints; give it with --ca-file FILE, or name the file in COTERIE_CA";
+/// … and about another token.
 const WRONG_TOKEN: &str = "the token is not that of this cluster";
 
 /// Checks the form of `--endpoint`, and returns it as a URL.
@@ -283,21 +315,21 @@ const WRONG_TOKEN: &str = "the token is not that of this cluster";
 /// # Errors
 /// What is expected.
 pub fn parse_endpoint(text: &str) -> Result<String, &'static str> {
-    if text.starts_with("https://") {
-        return Err("nodes have no TLS yet: use http://, on a private network");
-    }
-    let authority = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+    let scheme = if text.starts_with("https://") { "https://" } else { "http://" };
+    let authority = text.strip_prefix(scheme).unwrap_or(text).trim_end_matches('/');
     let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));
     let is_host = host.parse::<Ipv4Addr>().is_ok() || base::host::is_host_name(host);
     match is_host && port.parse::<std::num::NonZeroU16>().is_ok() {
-        true => Ok(format!("http://{authority}")),
-        false => Err("expected http://HOST[:PORT], with an IPv4 address or a DNS name"),
+        true => Ok(format!("{scheme}{authority}")),
+        false => Err(
+            "expected http://HOST[:PORT] or https://HOST[:PORT], with an IPv4 address or a DNS name",
+        ),
     }
 }
 
 fn resolve(url: &str) -> anyhow::Result<SocketAddr> {
     let url = parse_endpoint(url).map_err(anyhow::Error::msg)?;
-    let authority = url.trim_start_matches("http://");
+    let (_, authority) = url.split_once("://").unwrap_or_default();
     let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));
     (host, port.parse()?)
         .to_socket_addrs()?
@@ -337,7 +369,11 @@ mod tests {
             assert_eq!(resolve(text).unwrap().to_string(), "192.0.2.1:80");
         }
         assert_eq!(parse_endpoint("a.example:8101").unwrap(), "http://a.example:8101");
-        assert!(parse_endpoint("https://a").unwrap_err().contains("no TLS"));
+        assert_eq!(
+            resolve("https://192.0.2.1").unwrap().port(),
+            80,
+            "nodes take TLS on the same port"
+        );
         for text in
             ["", "http://", "a:0", "a:65536", "a:", "a/v1", "u@a", "ftp://a", "a b", "[::1]"]
         {

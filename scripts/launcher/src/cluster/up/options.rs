@@ -93,9 +93,13 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS")]
     pub dns: Option<resolver::Server>,
     /// open (default): only changes from a browser need the token; token: all HTTP requests do, except for
-    /// the health pages
+    /// the health pages. Redis stays open: see --secure
     #[arg(long, value_name = "NAME")]
     pub http: Option<token::Http>,
+    /// Lock a new cluster from the start, as 'secure' does: clients need TLS and a user
+    #[arg(long = "secure", num_args = 0, default_missing_value = "true")]
+    #[serde(rename = "secure")]
+    pub is_secure: Option<bool>,
     /// Additional kernel parameters, such as coterie.snapshot=1000; a word such as
     /// 1,2:coterie.labels=zone:a is only for these nodes
     #[arg(long, value_name = "WORDS")]
@@ -143,6 +147,7 @@ impl Options {
             otlp: self.otlp.or(others.otlp),
             dns: self.dns.or(others.dns),
             http: self.http.or(others.http),
+            is_secure: self.is_secure.or(others.is_secure),
             append: self.append.or(others.append),
             export: self.export.or(others.export),
         }

@@ -17,7 +17,7 @@ use crate::suite::require;
 const TOKEN: &str = "0123456789abcdef";
 /// With the hash of the token, and as an editor on Windows saves it.
 const USER_DATA: &str = "\u{feff}# one node\r\ncoterie.id=1 coterie.cluster=c0ffee\r\ncoterie.peers=1\r\n\
-    coterie.network=dhcp\r\n\
+    coterie.network=dhcp coterie.secure=no\r\n\
     coterie.token_sha256=9f9f5111f7b27a781f1f1ddde5ebc2dd2b796bfc7365c9c28b548e564176929f\r\n";
 const RAW: &str = "-drive file=disk.img,format=raw,if=none,id=disk";
 
@@ -248,8 +248,18 @@ pub fn platforms(world: &mut World) -> Result<()> {
     let bench = Bench::new(world)?;
     let export = |tool: &str| {
         let (folder, state) = (bench.path(tool), bench.path(&format!("state-{tool}")));
-        let words =
-            ["export", tool, &folder, "--node", "10.0.2.15", "--image", IMAGE, "--state", &state];
+        let words = [
+            "export",
+            tool,
+            &folder,
+            "--open",
+            "--node",
+            "10.0.2.15",
+            "--image",
+            IMAGE,
+            "--state",
+            &state,
+        ];
         bench.cluster.run(&words).map(|_| Path::new(&folder).join("node-1"))
     };
     let check = |folder: &Path, options: &str| {

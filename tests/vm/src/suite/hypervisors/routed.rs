@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::threads::{self, Stop};
 use harness::{program, resp, wait};
 use launcher::clock;
+use launcher::cluster::{master_key, trust};
 
 use super::World;
 use super::guest::{BIOS, BLK, BOOTS_WITHIN, SCSI, UEFI, require_uefi};
@@ -20,10 +21,18 @@ const MODELS: [(&str, &str); 4] = [(BIOS, BLK), (UEFI, SCSI), (BIOS, SCSI), (UEF
 const VALUE_BYTES: usize = 3_000;
 
 fn found(world: &mut World) -> Result<Site> {
+    found_with(world, &["--open"])
+}
+
+fn found_with(world: &mut World, options: &[&str]) -> Result<Site> {
     require_uefi()?;
     require_guests()?;
     let mut site = Site::new(world)?;
-    site.export(&NODES)?;
+    site.export(&NODES, options)?;
+    if !options.contains(&"--open") {
+        let key = master_key::read(site.path("export/keys/master").as_ref())?;
+        fs::write(site.path("ca.pem"), trust::to_pem(&trust::first_anchors(&key)))?;
+    }
     for node in NODES {
         site.install(node, "export", node)?;
         start(&mut site, node)?;
@@ -216,7 +225,12 @@ fn replace(site: &mut Site) -> Result<()> {
     site.guests[&3].expect("coterie remove")?;
     site.guests.remove(&3);
     let words = ["export", "cloud", &site.path("more"), "--node", "node4.test", "--image", IMAGE];
-    site.expect(&words, true, "node-4")?;
+    site.expect(&words, false, "need the cluster's master key")?;
+    site.expect(
+        &[&words[..], &["--key", &site.path("export/keys/master")]].concat(),
+        true,
+        "node-4",
+    )?;
     site.install(4, "more", 4)?;
     start(site, 4)?;
     under_load(site, "replace", || {
@@ -268,4 +282,41 @@ pub fn restored(world: &mut World) -> Result<()> {
     // The old ledger was only in the state of the command that has restored it.
     site.expect(&["backup", &site.path("backup")], false, "the earlier ledger of cluster")?;
     site.expect(&["restore", &name], false, "only restored into an empty cluster").map(drop)
+}
+
+/// A cluster for rented machines starts locked, and takes the backup of another locked one with its key.
+pub fn locked(world: &mut World) -> Result<()> {
+    let old = world.boot(&["--secure", "--nodes", "1"])?;
+    let [file, user] =
+        ["backup", "user"].map(|it| world.folder.join(it).to_string_lossy().into_owned());
+    old.run(&["user", "add", "shop", "--keys", "shop:*", "--output", &user])?;
+    old.shell(1, "kv set shop:a 1")?;
+    old.run(&["backup", &file])?;
+    old.run(&["down"])?;
+    let key = old.folder().join("keys/master").to_string_lossy().into_owned();
+
+    let site = found_with(world, &["--key", &key])?;
+    let refusal = connect(&site, 1)
+        .and_then(|mut it| resp::set(&mut it, "a", "b"))
+        .err()
+        .context("it is open")?;
+    ensure!(format!("{refusal:#}").contains("TLS"), "{refusal:#}");
+    let blind =
+        site.on_laptop(|| Ok(site.command(&["status"]).env_remove("COTERIE_CA").output()?))?;
+    ensure!(program::text(&blind).contains("--ca-file"), "{}", program::text(&blind));
+    site.expect(&["restore", &file], false, "--key")?;
+    site.expect(&["restore", &file, "--key", &key], true, "restored and verified")?;
+    site.expect(&["backup", &site.path("again")], false, "--key")?;
+    site.expect(&["backup", &site.path("again"), "--key", &key], true, "encrypted and signed")?;
+    site.expect(
+        &["run", SERVER, "--name", "web", "--port", "8080", "--user", "shop"],
+        true,
+        "is running",
+    )?;
+    let mut curl = Command::new("curl");
+    curl.current_dir(&user)
+        .args("-fsS --noproxy * --cacert ca.pem --cert cert.pem --key key.pem".split(' '));
+    curl.arg(format!("https://{}:80/v1/kv/shop:a", site.address(2)));
+    ensure!(site.on_laptop(|| program::run(&mut curl))? == "1", "the user does not get its key");
+    Ok(())
 }

@@ -83,7 +83,7 @@ impl Site {
     }
 
     /// Exports a new cluster to the folder `export`.
-    pub fn export(&self, nodes: &[u16]) -> Result<()> {
+    pub fn export(&self, nodes: &[u16], options: &[&str]) -> Result<()> {
         let mut command = Command::new("scripts/cluster");
         command.args([
             "--state",
@@ -94,7 +94,7 @@ impl Site {
             "--image",
             IMAGE,
         ]);
-        command.args(nodes.iter().map(|node| format!("--node=node{node}.test")));
+        command.args(options).args(nodes.iter().map(|node| format!("--node=node{node}.test")));
         program::run(&mut command).map(|text| print!("{text}"))
     }
 
@@ -137,6 +137,8 @@ impl Site {
             "--token-file",
             &self.path("export/http-token"),
         ]);
+        let authority = self.folder.join("ca.pem");
+        command.env("COTERIE_CA", if authority.exists() { authority } else { PathBuf::new() });
         command.args(["--endpoint", &endpoints.join(",")]).args(words).stdin(Stdio::null());
         command
     }

@@ -1,0 +1,147 @@
+//! What commands and routes require of a user.
+
+use base::codec::record;
+
+/// A set of the categories that rules name with `@`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Categories(u64);
+
+record!(Categories(bits));
+
+/// The place of a name is its bit, which is stored. Those from `set` to `scripting` have no commands here.
+#[rustfmt::skip]
+const NAMES: [&str; 36] = [
+    "all", "keyspace", "read", "write", "string", "bitmap", "pubsub", "admin", "fast", "slow",
+    "dangerous", "connection", "transaction", "set", "sortedset", "list", "hash", "hyperloglog", "geo",
+    "stream", "blocking", "scripting", "metrics", "machine", "mesh", "mesh-read", "containers",
+    "containers-read", "ledger", "ledger-read", "members", "members-read", "trace", "trace-read",
+    "security", "security-read",
+];
+
+impl Categories {
+    /// The category that has everything.
+    pub const ALL: Categories = Categories(1);
+
+    /// The categories with these names, and `all`.
+    ///
+    /// # Panics
+    /// If one is unknown, which in a constant fails the build.
+    pub const fn of(names: &[&str]) -> Categories {
+        match names {
+            [] => Categories::ALL,
+            [first, rest @ ..] => {
+                Categories::of(rest).and(Categories::named(first).expect("the category exists"))
+            }
+        }
+    }
+
+    /// The category with this name, in any case.
+    pub const fn named(name: &str) -> Option<Categories> {
+        let mut bit = 0;
+        while bit < NAMES.len() {
+            if NAMES[bit].eq_ignore_ascii_case(name) {
+                return Some(Categories(1 << bit));
+            }
+            bit += 1;
+        }
+        None
+    }
+
+    /// The union.
+    pub const fn and(self, other: Categories) -> Categories {
+        Categories(self.0 | other.0)
+    }
+
+    /// Whether they have one in common.
+    pub const fn intersects(self, other: Categories) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    /// Their names.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        (0..).zip(NAMES).filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, name)| name)
+    }
+
+    /// The names of all categories but `all`.
+    pub fn known() -> &'static [&'static str] {
+        &NAMES[1..]
+    }
+}
+
+/// A part of the cluster beyond the store. Each has a category, and a smaller one for reading.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Area {
+    /// Services and routes.
+    Mesh,
+    /// Containers, images and placement.
+    Containers,
+    /// The ledger.
+    Ledger,
+    /// Consensus, membership, links, and the node's own reports.
+    Members,
+    /// Traces.
+    Trace,
+    /// Users, certificates, secrets and the audit trail.
+    Security,
+}
+
+impl Area {
+    const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Area::Mesh => ("mesh", "mesh-read"),
+            Area::Containers => ("containers", "containers-read"),
+            Area::Ledger => ("ledger", "ledger-read"),
+            Area::Members => ("members", "members-read"),
+            Area::Trace => ("trace", "trace-read"),
+            Area::Security => ("security", "security-read"),
+        }
+    }
+
+    /// The permission to look at it.
+    pub const fn read(self) -> Permission {
+        let (all, read) = self.names();
+        let categories = Categories::of(&[all, read, "dangerous"]);
+        Permission { name: read, categories, is_change: false }
+    }
+
+    /// The permission to change it.
+    pub const fn change(self) -> Permission {
+        let name = self.names().0;
+        Permission { name, categories: Categories::of(&[name, "dangerous"]), is_change: true }
+    }
+}
+
+/// What a command or a route requires. Everything beyond the store is in `@dangerous`, and in neither
+/// `@read` nor `@write`, so that rules that were written for Redis grant no more here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Permission {
+    /// The Redis command, perhaps as `command|subcommand`; or else the smallest category that has it.
+    pub name: &'static str,
+    /// The categories that have it.
+    pub categories: Categories,
+    /// Whether it changes something.
+    pub is_change: bool,
+}
+
+impl Permission {
+    /// What every user may do.
+    pub const ANY: Permission =
+        Permission { name: "", categories: Categories(0), is_change: false };
+    /// Reading `/metrics`.
+    pub const METRICS: Permission = Permission {
+        name: "metrics",
+        categories: Categories::of(&["metrics", "dangerous"]),
+        is_change: false,
+    };
+    /// Reading and replacing a node's disk and image, which amounts to every other permission.
+    pub const MACHINE: Permission = Permission {
+        name: "machine",
+        categories: Categories::of(&["machine", "dangerous"]),
+        is_change: true,
+    };
+
+    /// The same for a Redis command, which rules can also name.
+    pub const fn of_command(self, name: &'static str) -> Permission {
+        Permission { name, ..self }
+    }
+}

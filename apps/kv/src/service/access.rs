@@ -1,0 +1,281 @@
+//! Who clients are, what they may do, and what happens to them when that changes.
+//!
+//! Commands are checked when they arrive. A write is checked again when it is applied. A read is executed
+//! after all earlier entries, so a change of the policy fails the pending reads that it concerns.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use acl::{Access, Caller, Credential, DEFAULT, Denied, Grant, Login, Policy, Refusal};
+use base::Instant;
+use bytes::Bytes;
+use crypto::Digest;
+
+use super::client::{Origin, Phase, State};
+use super::{ClientId, KvService, SubmitError, Token};
+use crate::KvMachine;
+use crate::command::{Command, Credentials, Local, Read, Spec};
+use crate::hash::position_of;
+use crate::machine::{Answer, REVOKED};
+use crate::resp::Reply;
+
+/// Maximum number of refusals that wait for [`KvService::poll_refusal`].
+const REFUSALS_MAX: usize = 64;
+
+const NO_AUTH: Reply = Reply::error("NOAUTH Authentication required.");
+const WRONG_PASSWORD: Reply =
+    Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
+const NO_PASSWORD_SET: Reply = Reply::error(
+    "ERR AUTH <password> called without any password configured for the default user. \
+     Are you sure your configuration is correct?",
+);
+const UNKNOWN_POLICY: Reply =
+    Reply::error("CLUSTERDOWN this node does not know its users yet: the command was not executed");
+
+/// What decides about clients beside the policy.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    token: Option<Digest>,
+    is_owner_only: bool,
+    refusals: Vec<Refusal>,
+}
+
+impl KvService {
+    /// Sets the hash of the cluster's token.
+    pub fn with_token(mut self, token: Option<Digest>) -> KvService {
+        self.admission.token = token;
+        self
+    }
+
+    /// Sets whether the policy is known to be out of date. Then only the owner of the token is served.
+    pub fn set_owner_only(&mut self, is_owner_only: bool) {
+        self.admission.is_owner_only = is_owner_only;
+    }
+
+    /// A connection has established TLS, perhaps with a certificate, before its first command.
+    pub fn handle_encrypted(&mut self, client: ClientId, fingerprint: Option<Digest>) {
+        let login = fingerprint.and_then(|it| self.machine.policy().authenticate_certificate(it));
+        if let Some(known) = self.clients.get_mut(&client) {
+            (known.is_encrypted, known.login) = (true, login.unwrap_or(Login::ANONYMOUS));
+        }
+    }
+
+    /// The address and the login of a connection that has sent a command, and whether it uses TLS.
+    pub fn login_of(&self, client: ClientId) -> Option<(SocketAddr, Login, bool)> {
+        let known = self.clients.get(&client).filter(|it| it.has_spoken)?;
+        Some((known.address()?, known.login, known.is_encrypted))
+    }
+
+    /// A command of a connection that was refused.
+    pub fn poll_refusal(&mut self) -> Option<Refusal> {
+        self.admission.refusals.pop()
+    }
+
+    /// Like [`submit_observed`](Self::submit_observed), for an internal client that acts for a user. This
+    /// checks the keys; the caller has checked the kind of command.
+    ///
+    /// # Errors
+    /// As for [`submit`](Self::submit).
+    pub fn submit_as(
+        &mut self,
+        (client, grant): (ClientId, Grant),
+        command: Command,
+        token: Token,
+        now: Instant,
+    ) -> Result<(), SubmitError> {
+        let policy = self.machine.policy();
+        let Some(caller) = policy.caller(grant.login).filter(|_| policy.honours(grant)) else {
+            return self.answer_next(client, REVOKED, now);
+        };
+        if !caller.has(|rights| command.check(rights, false).is_ok()) {
+            self.note_refusal(client, caller.name().as_bytes(), Denied::Key);
+            return self.answer_next(client, reply_to(Denied::Key), now);
+        }
+        self.clients.get_mut(&client).ok_or(SubmitError::UnknownClient)?.login = grant.login;
+        self.submit_observed(client, command, token, now)
+    }
+
+    /// The error for a command of a connection that is not allowed. It need not be valid.
+    #[inline]
+    pub(super) fn denial(
+        &mut self,
+        id: ClientId,
+        spec: &Spec,
+        command: Option<&Command>,
+    ) -> Option<Reply> {
+        let (client, policy) = (self.clients.get_mut(&id)?, self.machine.policy());
+        let (user, is_in_transaction) = (policy.user(client.login), client.transaction.is_some());
+        let permission = command.map_or(spec.permission, |it| it.permission(spec));
+        client.has_spoken = true;
+        let denied = match user {
+            _ if client.login == Login::SYSTEM => return None,
+            _ if policy.is_locked() && !client.is_encrypted => Denied::Clear,
+            _ if spec.is_for_anybody()
+                && !matches!(command, Some(Command::Local(Local::Hello { auth: None, .. }))) =>
+            {
+                return None;
+            }
+            _ if self.admission.is_owner_only && client.login != Login::OWNER => {
+                return Some(UNKNOWN_POLICY);
+            }
+            None => Denied::Credential,
+            Some(user) if !user.rights.allow(&permission) => Denied::Permission(permission.name),
+            Some(user) => command?.check(&user.rights, is_in_transaction).err()?,
+        };
+        let name = user.map_or(DEFAULT.into(), |user| user.name.clone());
+        self.note_refusal(id, name.as_bytes(), denied);
+        Some(reply_to(denied))
+    }
+
+    #[cold]
+    fn note_refusal(&mut self, id: ClientId, user: &[u8], reason: Denied) {
+        let address = self.clients.get(&id).and_then(|client| client.address()).map(|it| it.ip());
+        // What a client gives as a name may be its password.
+        let known = str::from_utf8(user).ok().and_then(|name| self.machine.policy().named(name));
+        let user = known.map_or(String::new(), |user| user.name.clone());
+        if self.admission.refusals.len() < REFUSALS_MAX {
+            self.admission.refusals.push(Refusal { user, address, reason });
+        }
+    }
+
+    /// `AUTH`. After a failure the client is who it was.
+    pub(super) fn authenticate(&mut self, id: ClientId, given: &Credentials) -> Result<(), Reply> {
+        let (policy, name) =
+            (self.machine.policy(), given.user.as_deref().unwrap_or(DEFAULT.as_bytes()));
+        let (password, token) = (&given.password, self.admission.token);
+        let by_name = policy.authenticate(name, password, token);
+        let login = match (&given.user, by_name) {
+            (None, None | Some(Login::ANONYMOUS)) => policy.authenticate_bearer(password, token),
+            _ => by_name,
+        };
+        let is_open = policy
+            .named(DEFAULT)
+            .is_some_and(|it| it.is_enabled && it.login_of(Credential::Nothing).is_some());
+        match login {
+            Some(login) => self.client(id).login = login,
+            None if given.user.is_none() && is_open => return Err(NO_PASSWORD_SET),
+            None if self.admission.is_owner_only => return Err(UNKNOWN_POLICY),
+            None => {
+                self.note_refusal(id, name, Denied::Credential);
+                return Err(WRONG_PASSWORD);
+            }
+        }
+        Ok(())
+    }
+
+    /// The user of a client.
+    pub(super) fn caller_of(&self, id: ClientId) -> Option<Caller> {
+        self.machine.policy().caller(self.clients.get(&id)?.login)
+    }
+
+    /// What a write of a client carries; nothing while the policy has never changed.
+    #[inline]
+    pub(super) fn grant_of(&self, id: ClientId) -> Option<Grant> {
+        let revision = Some(self.machine.policy().revision()).filter(|it| *it > 0)?;
+        Some(Grant { login: self.clients.get(&id)?.login, revision })
+    }
+
+    /// Replaces the policy with that of a snapshot.
+    pub fn set_policy(&mut self, policy: Arc<Policy>, now: Instant) {
+        let before = self.machine.policy().clone();
+        self.machine.set_policy(policy);
+        self.enforce(&before);
+        self.settle_down(now);
+    }
+
+    /// The policy has changed: ends what clients have begun with rights that they may have lost.
+    #[cold]
+    pub(super) fn enforce(&mut self, before: &Policy) {
+        let policy = self.machine.policy().clone();
+        for id in self.find_clients(&|_, client| client.login != Login::SYSTEM) {
+            let client = self.client(id);
+            let (login, is_connection) = (client.login, client.origin != Origin::Internal);
+            let is_clear = is_connection && policy.is_locked() && !client.is_encrypted;
+            let is_honoured = policy.honours(Grant { login, revision: before.revision() });
+            if before.user(login).is_none() || is_honoured && !is_clear {
+                continue;
+            }
+            let must_leave = is_clear || policy.user(login).is_none() || !client.topics.is_empty();
+            if is_connection && must_leave && client.phase == Phase::Open {
+                client.phase = Phase::Finishing;
+            }
+            self.break_transaction(id);
+            self.unsubscribe_all(id);
+            self.fail_pending(id);
+            self.list(id);
+        }
+    }
+
+    /// Fails the commands of a client that no node will check again.
+    fn fail_pending(&mut self, id: ClientId) {
+        for number in self.client(id).first_slot..self.client(id).next_slot() {
+            self.give_watch_up(id, number);
+            match self.client(id).slot(number).map(|slot| &slot.state) {
+                Some(State::Confirmed(Read::Changed(key, _))) => {
+                    let entry = (position_of(key), id, number);
+                    self.waiting.remove(&entry);
+                }
+                Some(State::Deferred(local)) if local.changes_login() => continue,
+                Some(
+                    State::ReadToStart(_)
+                    | State::Reading(_)
+                    | State::Confirmed(_)
+                    | State::Deferred(_),
+                ) => {}
+                _ => continue,
+            }
+            self.end_read(id, number, REVOKED.into());
+        }
+    }
+}
+
+impl super::client::Client {
+    fn address(&self) -> Option<SocketAddr> {
+        if let Origin::Connection(address) = self.origin { Some(address) } else { None }
+    }
+}
+
+impl KvMachine {
+    /// Executes a read, and leaves out the keys that a login may not read.
+    #[inline]
+    pub(super) fn read_as(&mut self, login: Login, read: &Read, now_ms: u64) -> Answer {
+        let answer = self.read(read, now_ms);
+        if !matches!(read, Read::Keys(_) | Read::Scan(_)) {
+            return answer;
+        }
+        match self.policy().caller(login) {
+            Some(caller) if caller.has(|it| it.allow_all_keys(Access::Read)) => answer,
+            caller => {
+                self.retain_keys(answer, &|key| caller.as_ref().is_some_and(|it| it.may_read(key)))
+            }
+        }
+    }
+
+    /// Whether a login may know of a message: notifications name keys.
+    pub(super) fn shows(&self, login: Login, channel: &[u8], text: Option<&Bytes>) -> bool {
+        let key = match channel.strip_prefix(b"__keyspace@0__:") {
+            None if channel.starts_with(b"__keyevent@0__:") => text.map(|key| &key[..]),
+            key => key,
+        };
+        self.policy().user(login).is_some_and(|user| {
+            user.rights.allow_channel(channel)
+                && key.is_none_or(|key| user.rights.allow_key(key, Access::Read))
+        })
+    }
+}
+
+/// In the words of Redis.
+fn reply_to(denied: Denied) -> Reply {
+    let text = match denied {
+        Denied::Credential => return NO_AUTH,
+        Denied::Clear => format!("NOAUTH {denied}"),
+        Denied::Permission(name) => {
+            format!("NOPERM this user has no permissions to run the '{name}' command")
+        }
+        Denied::Key | Denied::Channel => format!("NOPERM {denied}"),
+    };
+    Reply::Error(text.into())
+}

@@ -1,0 +1,134 @@
+//! Issues the certificates of a node when they are needed, so that none is ever stored or expires.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use crypto::{Random, SealingKey};
+use tls::{Authority, Certificate, Identity, Key, Name};
+
+use crate::State;
+
+/// A name that every node has, for clients that reach it by an address that it does not know.
+pub const NODE_HOST: &str = "node.coterie.internal";
+
+const DAY: u64 = 86_400;
+/// A certificate is valid for so long, and is replaced after half of it.
+const LIFETIME: u64 = 30 * DAY;
+/// It is valid from so long before, for clients whose clocks are behind.
+const BACKDATED: u64 = DAY;
+
+/// The certificate authority on one node.
+#[derive(Debug)]
+pub struct Issuer {
+    key: SealingKey,
+    random: Random,
+    state: Arc<State>,
+    /// Derived at the first use, which takes milliseconds.
+    derived: Option<Derived>,
+    /// While the date is in this range, what was issued is still good.
+    fresh: Range<u64>,
+}
+
+#[derive(Debug)]
+struct Derived {
+    authority: Authority,
+    /// By which those who only trust the previous authority trust this one.
+    endorsement: Option<Certificate>,
+    own: Key,
+    anchors: Option<Vec<Certificate>>,
+}
+
+impl Issuer {
+    /// An issuer for the initial state.
+    pub fn new(key: SealingKey, random: Random) -> Issuer {
+        Issuer { key, random, state: Arc::default(), derived: None, fresh: 0..0 }
+    }
+
+    /// Follows the state.
+    pub fn set_state(&mut self, state: &Arc<State>) {
+        if state.authorities != self.state.authorities {
+            (self.derived, self.fresh) = (None, 0..0);
+        } else if state.certificates != self.state.certificates {
+            self.fresh = 0..0;
+        }
+        self.state = state.clone();
+    }
+
+    /// Mixes new bits into its generator.
+    pub fn reseed(&mut self, bits: &[u8]) {
+        self.random.reseed(bits);
+    }
+
+    /// A generator for a connection.
+    pub fn random(&mut self) -> Random {
+        self.random.fork()
+    }
+
+    /// Whether all that it has handed out must be replaced at this date, in seconds since 1970. It says so
+    /// once.
+    pub fn begins_period(&mut self, unix_seconds: u64) -> bool {
+        let is_over = !self.fresh.contains(&unix_seconds);
+        if is_over {
+            self.fresh = unix_seconds.saturating_sub(BACKDATED / 2)
+                ..unix_seconds.saturating_add(LIFETIME / 2);
+        }
+        is_over
+    }
+
+    fn derived(&mut self) -> &mut Derived {
+        self.derived.get_or_insert_with(|| {
+            let (authority, previous) = self.state.authorities.derive(&self.key);
+            let endorsement = previous.map(|it| it.endorse(&authority));
+            Derived {
+                authority,
+                endorsement,
+                own: Key::of_secret(self.random.bytes()),
+                anchors: None,
+            }
+        })
+    }
+
+    /// An identity of this node with these names, for the current period.
+    pub fn identity(&mut self, names: &[Name]) -> Identity {
+        let (own, end) = (self.derived().own.clone(), self.fresh.end);
+        let validity =
+            end.saturating_sub(LIFETIME / 2 + BACKDATED)..=end.saturating_add(LIFETIME / 2);
+        Identity::new(&self.chain(&own, names, &validity), own)
+    }
+
+    /// The certificates for a key, valid for these seconds since 1970.
+    pub fn chain(
+        &mut self,
+        key: &Key,
+        names: &[Name],
+        validity: &core::ops::RangeInclusive<u64>,
+    ) -> Vec<Certificate> {
+        let Derived { authority, endorsement, .. } = self.derived();
+        [authority.issue(key, names, validity)].into_iter().chain(endorsement.clone()).collect()
+    }
+
+    /// The certificates of the authorities.
+    pub fn anchors(&mut self) -> &[Certificate] {
+        if self.derived().anchors.is_none() {
+            self.derived().anchors = Some(self.state.authorities.anchors(&self.key));
+        }
+        self.derived().anchors.as_deref().unwrap_or_default()
+    }
+
+    /// The owner's certificates, by their host names. Those without a wildcard come first.
+    pub fn owned(&self) -> Vec<(String, Identity)> {
+        let mut all = Vec::new();
+        for certificate in &self.state.certificates {
+            let Some(identity) = certificate.open(&self.key) else { continue };
+            for host in certificate.hosts().filter(|host| !Name::includes_host(host, NODE_HOST)) {
+                all.insert(
+                    if host.starts_with('*') { all.len() } else { 0 },
+                    (host, identity.clone()),
+                );
+            }
+        }
+        all
+    }
+}

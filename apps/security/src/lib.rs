@@ -1,0 +1,24 @@
+//! What a cluster agrees on to keep strangers out: users, its certificate authority, the certificates and
+//! secrets of its owner, and the record of all changes to them.
+//!
+//! The state has no key in clear. Secrets are sealed, and the keys of the authority are derived, with a key
+//! that only the hypervisor gives to a node.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod audit;
+mod change;
+mod issuer;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use audit::{RECORDS_KEPT, Record, Trail};
+pub use change::{Action, Change, Refused};
+pub use issuer::{Issuer, NODE_HOST};
+pub use state::{
+    Authorities, CERTIFICATES_MAX_BYTES, OwnCertificate, SECRET_MAX_BYTES, SECRETS_MAX_BYTES,
+    Secret, State,
+};

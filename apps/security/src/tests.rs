@@ -1,0 +1,126 @@
+use alloc::sync::Arc;
+
+use acl::Rule;
+use base::NodeId;
+use crypto::{Digest, Random, SealingKey};
+use tls::{Certificate, Key, Name};
+
+use super::*;
+
+fn key() -> SealingKey {
+    SealingKey::new([1; 32])
+}
+
+fn apply(state: &mut State, action: Action) -> Result<usize, Refused> {
+    let result = state.apply(&Change { actor: "admin".into(), action }, 7);
+    assert_eq!(State::restore(&state.save()).as_ref(), Ok(&*state));
+    result
+}
+
+fn rules(words: &str) -> Vec<Rule> {
+    words.split(' ').map(|it| Rule::parse(it.as_bytes(), &|_| true).unwrap()).collect()
+}
+
+#[test]
+fn each_change_extends_the_chain_once() {
+    let (mut state, nodes) =
+        (State::default(), |all: &[u16]| all.iter().flat_map(|it| NodeId::new(*it)).collect());
+    for action in [
+        Action::AddUser("shop".into(), rules("on >hunter2 ~shop:*")),
+        Action::LockAtFirst,
+        Action::Lock(false),
+        Action::Members(nodes(&[1, 3]), nodes(&[2])),
+        Action::DeleteUsers(vec!["shop".into(), "none".into()]),
+    ] {
+        assert_eq!([apply(&mut state, action.clone()), apply(&mut state, action)], [Ok(1), Ok(0)]);
+    }
+    for late in
+        [Action::LockAtFirst, Action::Members(nodes(&[1, 2, 3]), vec![]), Action::Anchored(6, 1)]
+    {
+        assert_eq!(apply(&mut state, late), Ok(0));
+    }
+    assert_eq!(
+        apply(&mut state, Action::AddUser("admin".into(), rules("off"))),
+        Err(Refused::Exists)
+    );
+    assert!(
+        apply(&mut state, Action::DeleteUsers(vec!["admin".into(), "default".into()])).is_err()
+    );
+    assert!(
+        state.policy.named("admin").is_some_and(|it| it.is_enabled) && state.trail.anchor == (0, 0)
+    );
+    let texts = Vec::from_iter(state.trail.records.iter().map(|it| &it.text[..]));
+    assert_eq!(
+        texts,
+        [
+            "set user shop: on >... ~shop:*",
+            "lock",
+            "unlock",
+            "members 1 3, removed 2",
+            "delete user shop none"
+        ]
+    );
+    let second = format!("{} 2 7 admin lock", state.trail.records[0].hash);
+    assert_eq!(state.trail.records[1].hash, Digest::of(second.as_bytes()));
+}
+
+#[test]
+fn the_fullest_state_fits_a_snapshot() {
+    let mut state = State::default();
+    let secret = |name: &str, bytes| {
+        Action::PutSecret(Secret::seal(name, &vec![b's'; bytes], &key(), [0; 32]))
+    };
+    assert_eq!(apply(&mut state, secret("a", SECRET_MAX_BYTES + 1)), Err(Refused::TooLarge));
+    assert!(matches!(apply(&mut state, secret("../a", 1)), Err(Refused::Invalid(_))));
+    for number in 0..300 {
+        let (name, own) = (format!("n{number}"), Key::of_secret([2; 32]));
+        let chain = vec![Certificate(vec![0; 4_000])];
+        for action in [
+            secret(&name, SECRET_MAX_BYTES),
+            Action::PutCertificate(OwnCertificate::seal(&name, (chain, own), &key(), [0; 32])),
+            Action::SetUser(name.clone(), rules(&format!("~{}", "é".repeat(500)))),
+            Action::SetUser("a".into(), rules(&format!("reset ~{number}{}", "k".repeat(300)))),
+        ] {
+            let _ = state.apply(&Change { actor: "a".repeat(64), action }, 7);
+        }
+    }
+    assert_eq!((state.secrets.len(), state.trail.records.len()), (7, RECORDS_KEPT));
+    assert_eq!(
+        apply(&mut state, secret("more", SECRET_MAX_BYTES)),
+        Err(Refused::Full(SECRETS_MAX_BYTES))
+    );
+    let saved = state.save();
+    assert!(
+        saved.len() < base::limits::SERVICE_STATE_MAX_BYTES
+            && !saved.windows(8).any(|it| it == b"ssssssss")
+    );
+    assert_eq!(state.secret("n0").unwrap().open(&key()).unwrap().len(), SECRET_MAX_BYTES);
+}
+
+#[test]
+fn clients_of_either_authority_are_served_during_a_rotation() {
+    let (mut state, mut issuer) = (State::default(), Issuer::new(key(), Random::predictable(1)));
+    let mut step = |action| {
+        apply(&mut state, action).unwrap();
+        issuer.set_state(&Arc::new(state.clone()));
+        let chain =
+            issuer.chain(&Key::of_secret([2; 32]), &[Name::Host("a".into())], &(0..=u64::MAX));
+        (chain, issuer.anchors().to_vec())
+    };
+    let steps = [
+        Action::Retire,
+        Action::Rotate(Digest::of(b"1")),
+        Action::Rotate(Digest::of(b"2")),
+        Action::Retire,
+    ];
+    let [before, during, again, after] = steps.map(&mut step);
+    assert_eq!(during, again);
+    let trusts = |anchors: &[Certificate]| {
+        [&before, &during, &after]
+            .map(|(chain, _)| Certificate::is_trusted(chain, anchors, 1_800_000_000))
+    };
+    assert_eq!(
+        [&before.1, &during.1, &after.1].map(|it| trusts(it)),
+        [[true, true, false], [true; 3], [false, true, true]]
+    );
+}

@@ -1,0 +1,232 @@
+//! TLS on the connections of a node: its certificate, and the time and memory that handshakes may take.
+//!
+//! A step of a handshake takes milliseconds. An iteration of the event loop runs few, so that heartbeats and
+//! established connections are served between them however many clients reconnect.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant};
+use kv::KvService;
+use net::host::{HostStack, Need};
+use security::{Issuer, NODE_HOST, State};
+use tls::{Name, Server, Session};
+
+use super::{Client, Clients, ConnectionKey, stack_mut};
+use crate::statistics::TlsCounts;
+
+const STEPS_PER_TURN: usize = 2;
+const NEXT_TURN: Duration = Duration::from_micros(100);
+/// A handshake that takes longer is ended.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// When connections have waited this long for memory, the one that has most is closed …
+const STARVING_MAX: Duration = Duration::from_secs(1);
+/// … and then one after each of these, while they still wait.
+const EVICT_EVERY: Duration = Duration::from_millis(10);
+/// The alert `internal_error`, from a node that has no key.
+const NO_TLS: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
+
+#[derive(Debug, Default)]
+pub(super) struct Encryption {
+    issuer: Option<Issuer>,
+    /// It is made for the first client, and again when it is out of date.
+    server: Option<(Server, Vec<Name>)>,
+    /// The names of this node beside the addresses of its NICs.
+    hosts: Vec<String>,
+    /// The date at which the node's clock began, in milliseconds since 1970.
+    origin_unix_ms: u64,
+    /// The time of the current turn, and the steps that it has run.
+    turn: (Instant, usize),
+    /// The connections that wait for a turn, the oldest first.
+    deferred: BTreeSet<ConnectionKey>,
+    /// Those that wait for memory, and when to make room for them.
+    starved: BTreeSet<ConnectionKey>,
+    evict_at: Option<Instant>,
+    /// The deadlines of handshakes, which may be over.
+    deadlines: VecDeque<(Instant, ConnectionKey)>,
+    pub(super) bytes_max: usize,
+    pub(super) counts: TlsCounts,
+}
+
+impl Encryption {
+    pub(super) fn new(issuer: Option<Issuer>, wall_ms: u64) -> Encryption {
+        Encryption { issuer, origin_unix_ms: wall_ms, ..Encryption::default() }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let turn = (!self.deferred.is_empty()).then_some(self.turn.0 + NEXT_TURN);
+        Instant::earliest([turn, self.evict_at, self.deadlines.front().map(|(at, _)| *at)])
+    }
+
+    fn take_step(&mut self, now: Instant) -> bool {
+        let steps = if self.turn.0 == now { self.turn.1 } else { 0 };
+        self.turn = (now, steps + 1);
+        steps < STEPS_PER_TURN
+    }
+
+    fn accept(&mut self, stacks: &[(service::Nic, HostStack)], now: Instant) -> Option<Session> {
+        let issuer = self.issuer.as_mut()?;
+        let name =
+            |host: &str| host.parse().map_or_else(|_| Name::Host(host.into()), Name::Address);
+        let fixed = [NODE_HOST, "localhost", "127.0.0.1"].into_iter();
+        let mut names =
+            Vec::from_iter(fixed.chain(self.hosts.iter().map(String::as_str)).map(name));
+        names.extend(stacks.iter().filter_map(|(_, stack)| stack.address()).map(Name::Address));
+        let is_over =
+            issuer.begins_period(self.origin_unix_ms.saturating_add(now.as_millis()) / 1_000);
+        self.server.take_if(|(_, own)| is_over || *own != names);
+        let (server, _) = self.server.get_or_insert_with(|| {
+            // Browsers offer both, and the port takes only gRPC with HTTP/2.
+            (Server::new(issuer.identity(&names), issuer.owned(), &["http/1.1", "h2"], &[]), names)
+        });
+        Some(server.accept(issuer.random()))
+    }
+}
+
+impl Clients {
+    /// The certificates or the authority may have changed.
+    pub(crate) fn set_security(&mut self, state: &Arc<State>) {
+        self.encryption.issuer.iter_mut().for_each(|issuer| issuer.set_state(state));
+    }
+
+    /// Sets the host names and addresses by which clients know this node.
+    pub(crate) fn set_hosts(&mut self, hosts: Vec<String>) {
+        self.encryption.hosts = hosts;
+    }
+
+    /// [`Instant::ORIGIN`] is now so many milliseconds after the beginning of 1970.
+    pub(crate) fn set_date(&mut self, origin_unix_ms: u64) {
+        self.encryption.origin_unix_ms = origin_unix_ms;
+    }
+
+    pub(crate) fn reseed(&mut self, bits: &[u8]) {
+        self.encryption.issuer.iter_mut().for_each(|issuer| issuer.reseed(bits));
+    }
+
+    /// Sets the memory that TLS may take, and returns what it takes.
+    pub(crate) fn limit_sessions(&mut self, bytes_max: usize) -> usize {
+        self.encryption.bytes_max = bytes_max;
+        self.session_bytes()
+    }
+
+    #[inline]
+    pub(super) fn session_bytes(&self) -> usize {
+        self.stacks.iter().map(|(_, stack)| stack.session_bytes()).sum()
+    }
+
+    /// Returns whether there is memory for more. A quarter is kept for what has begun.
+    fn share_session_room(&mut self) -> bool {
+        let has_room = self.session_bytes() <= self.encryption.bytes_max / 4 * 3;
+        self.stacks.iter_mut().for_each(|(_, stack)| stack.set_session_room(has_room));
+        has_room
+    }
+
+    /// Marks the connections whose wait is over, and ends those that take too long.
+    #[inline(never)]
+    pub(super) fn review_sessions(&mut self, now: Instant) {
+        let has_room = self.share_session_room();
+        let Encryption { deferred, starved, evict_at, deadlines, counts, .. } =
+            &mut self.encryption;
+        self.touched.extend(core::iter::from_fn(|| deferred.pop_first()).take(STEPS_PER_TURN));
+        for (nic, stack) in &mut self.stacks {
+            self.touched.extend(core::iter::from_fn(|| stack.poll_stalled()).map(|id| (*nic, id)));
+        }
+        while let Some(&(at, (nic, id))) = deadlines.front()
+            && let Some(stack) = stack_mut(&mut self.stacks, nic)
+        {
+            match stack.session(id).is_some_and(Session::is_handshaking) {
+                true if now < at => break,
+                true => {
+                    counts.failed += 1;
+                    stack.abort(id);
+                }
+                false => {}
+            }
+            deadlines.pop_front();
+        }
+        if has_room {
+            *evict_at = None;
+            self.touched.append(starved);
+        } else if evict_at.take_if(|at| *at <= now).is_some() {
+            *evict_at = Some(now + EVICT_EVERY);
+            self.evict_largest_session();
+        }
+    }
+
+    fn evict_largest_session(&mut self) -> Option<()> {
+        self.encryption.starved.retain(|socket| self.connections.contains_key(socket));
+        if self.encryption.starved.is_empty() {
+            self.encryption.evict_at = None;
+            return None;
+        }
+        let bytes_of =
+            |(nic, id): &&ConnectionKey| Some(self.stack(*nic)?.session(*id)?.memory_bytes());
+        let (nic, id) = *self.connections.keys().max_by_key(bytes_of)?;
+        self.shares.note_shortage(super::admission::NO_SESSIONS);
+        stack_mut(&mut self.stacks, nic)?.abort(id);
+        Some(())
+    }
+
+    /// Does what a connection needs before its user, as far as there is time and memory. Returns whether the
+    /// user can go on.
+    #[inline(never)]
+    pub(super) fn meet_need(
+        &mut self,
+        socket: ConnectionKey,
+        mut need: Need,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<bool> {
+        let (nic, id) = socket;
+        loop {
+            if need == Need::Memory || need == Need::Session && !self.share_session_room() {
+                self.encryption.starved.insert(socket);
+                self.encryption.evict_at.get_or_insert(now + STARVING_MAX);
+                return Some(!self.stack(nic)?.session(id)?.is_handshaking());
+            }
+            match need {
+                Need::Nothing | Need::Input | Need::Memory => return Some(need == Need::Nothing),
+                _ if !self.encryption.take_step(now) => {
+                    self.encryption.deferred.insert(socket);
+                    return None;
+                }
+                Need::Session => self.start_session(socket, now)?,
+                Need::Handshake => self.shake_hands(socket, kv)?,
+            }
+            need = stack_mut(&mut self.stacks, nic)?.prepare(id);
+        }
+    }
+
+    fn start_session(&mut self, (nic, id): ConnectionKey, now: Instant) -> Option<()> {
+        let session = self.encryption.accept(&self.stacks, now);
+        let stack = stack_mut(&mut self.stacks, nic)?;
+        let Some(session) = session else {
+            stack.send(id, NO_TLS);
+            stack.close(id);
+            return None;
+        };
+        stack.start_tls(id, session);
+        self.encryption.turn.1 -= 1;
+        self.encryption.deadlines.push_back((now + HANDSHAKE_MAX, (nic, id)));
+        Some(())
+    }
+
+    fn shake_hands(&mut self, (nic, id): ConnectionKey, kv: &mut KvService) -> Option<()> {
+        let stack = stack_mut(&mut self.stacks, nic)?;
+        let was_shaking = stack.session(id)?.is_handshaking();
+        stack.shake_hands(id).map_err(|_| self.encryption.counts.failed += 1).ok()?;
+        let session = stack.session(id)?;
+        if was_shaking && !session.is_handshaking() {
+            self.encryption.counts.established += 1;
+            match self.connections.get(&(nic, id))? {
+                Client::Resp(client, _) => kv.handle_encrypted(*client, session.fingerprint()),
+                Client::Http(_) => {}
+                Client::Service { .. } => return Some(()),
+            }
+            stack.take_peer(id);
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,116 @@
+//! Follows the users and certificates in the log, and keeps requests from outliving their rights.
+
+use alloc::sync::Arc;
+
+use acl::Refusal;
+use base::{Duration, Instant, LogIndex};
+use kv::Reply;
+use kv::command::{Command, Read};
+use kv::service::Token;
+use security::State;
+use service::{ErrorCode, Event, Request, RequestId, Response, ServiceError};
+
+use super::Node;
+use super::executing::Issuer;
+
+/// After a start, clients wait at most this long for the users that the node has known before.
+const HOLD_MAX: Duration = Duration::from_secs(2);
+
+const REVOKED: Response =
+    Response::error(ErrorCode::Forbidden, "the permissions of this user have just changed");
+const NOT_EXECUTED: ServiceError = ServiceError::new(
+    ErrorCode::Busy,
+    "not executed: no majority of the cluster responded in time",
+);
+
+/// What the node enforces.
+#[derive(Debug, Default)]
+pub(super) struct Guard {
+    pub(super) state: Arc<State>,
+    /// Whether the state is known to lack a change, so that only the owner of the token is served.
+    pub(super) is_behind: bool,
+    pub(super) hold_until: Option<Instant>,
+}
+
+impl Node {
+    /// The disk has been read.
+    pub(super) fn begin_guarding(&mut self, now: Instant) {
+        self.guard.is_behind = true;
+        self.guard.hold_until = Some(now + HOLD_MAX);
+        self.clients.hold(true);
+        self.review_guard(now);
+    }
+
+    /// Serves users as soon as the state allows that.
+    #[cold]
+    pub(super) fn review_guard(&mut self, now: Instant) {
+        let (settings, applied) = (&self.about.settings, self.state.machine().applied());
+        let is_replaying = applied < self.replica.milestone();
+        // A node that joins takes the cluster as it is.
+        let must_lock = settings.is_secure && (settings.starts_locked() || applied == LogIndex(0));
+        self.guard.is_behind =
+            is_replaying || must_lock && self.guard.state.policy.lock().is_none();
+        if self.guard.hold_until.take_if(|until| !is_replaying || *until <= now).is_some() {
+            self.clients.hold(false);
+            self.has_moved = true;
+        }
+        self.clients.gate_mut().is_owner_only = self.guard.is_behind;
+        self.state.serving_mut().into_iter().for_each(|kv| kv.set_owner_only(self.guard.is_behind));
+    }
+
+    /// A snapshot has replaced the state.
+    pub(super) fn restore_security(&mut self, now: Instant) {
+        self.state.set_policy(self.services.security().policy.clone(), now);
+        self.follow_security(None, now);
+    }
+
+    /// The state may have changed, by the entry at `index` or by a snapshot.
+    pub(super) fn follow_security(&mut self, index: Option<LogIndex>, now: Instant) {
+        let state = self.services.security();
+        if Arc::ptr_eq(&state, &self.guard.state) {
+            return;
+        }
+        let before = core::mem::replace(&mut self.guard.state, state.clone());
+        let is_enforced = state.policy.revision() != before.policy.revision()
+            || (state.authorities, &state.certificates)
+                != (before.authorities, &before.certificates);
+        if let Some(index) = index.filter(|_| is_enforced) {
+            self.replica.set_milestone(index, now);
+        }
+        self.clients.set_security(&state);
+        self.clients.set_policy(state.policy.clone());
+        for id in self.waiting.find(&|it| !it.is_change && !state.policy.honours(it.caller.grant)) {
+            self.end_request(id, REVOKED, now);
+        }
+        self.services.broadcast(&|| Event::Security(&state), now);
+    }
+
+    /// Lets a change wait until this node has caught up. If its user has lost a right before, the read fails.
+    pub(super) fn hold_change(&mut self, id: RequestId, request: Request, now: Instant) {
+        let (client, grant) = (self.open_client(now), request.caller.grant);
+        let Some(pending) = self.waiting.get_mut(id) else { return };
+        (pending.executor, pending.held) = (Some(client), Some(request));
+        self.executing.insert(client, Issuer::Barrier(id));
+        self.submit((client, grant), Command::Read(Read::DbSize), Token::NONE, now);
+    }
+
+    /// That read has ended.
+    pub(super) fn release_change(&mut self, id: RequestId, reply: &Reply, now: Instant) {
+        let Some(pending) = self.waiting.get_mut(id) else { return };
+        let (service, Some(request)) = (pending.service, pending.held.take()) else { return };
+        pending.executor = None;
+        match reply {
+            _ if !self.guard.state.policy.honours(request.caller.grant) => {
+                self.respond(id, REVOKED, now)
+            }
+            Reply::Error(_) => self.respond(id, Response::Error(NOT_EXECUTED), now),
+            _ => self.pass_request(service, id, request, now),
+        }
+    }
+
+    /// Tells the services of a request that was refused.
+    #[cold]
+    pub(super) fn note_refusal(&mut self, refusal: &Refusal, now: Instant) {
+        self.services.notify(crate::services::GUARDIAN, Event::Refused(refusal.clone()), now);
+    }
+}

@@ -1,0 +1,116 @@
+//! Certificates over time, and the memory and time that TLS takes.
+
+use tls::{Certificate, Identity, Key};
+
+use super::{PASSWORD, TOKEN, client, settings};
+use crate::settings::RESP_PORT;
+use crate::tests::world::World;
+
+const DAY_MS: u64 = 86_400_000;
+
+fn locked() -> World {
+    let mut world = World::with(&format!("{} coterie.wall_ms=1800000000000", settings("yes")));
+    (world.tls, world.origin_unix_seconds) = (Some(client()), 1_800_000_000);
+    world
+}
+
+fn is_trusted(world: &mut World) -> bool {
+    let connection = world.connect_many(RESP_PORT, 1)[0];
+    world.machine.session(connection).is_some_and(|it| !it.is_handshaking())
+        && world.send(connection, "PING\r\n").starts_with("-NOAUTH")
+}
+
+#[test]
+fn certificates_are_renewed_without_a_restart_and_after_eleven_years() {
+    let mut world = locked();
+    for days in [0].into_iter().chain([7; 14]).chain([11 * 366]) {
+        world.pause_ms(days * DAY_MS);
+        world.pass_ms(500);
+        assert!(is_trusted(&mut world), "after {} days", world.now().as_millis() / DAY_MS);
+    }
+    world.origin_unix_seconds += 40 * 86_400;
+    assert!(!is_trusted(&mut world), "they do expire");
+}
+
+#[test]
+fn a_node_with_a_wrong_clock_takes_the_date_of_the_cluster() {
+    for wrong_ms in [0_u64, 4_102_444_800_000] {
+        let date = |node| if node == 1 { wrong_ms } else { 1_800_000_000_000 };
+        let mut world = World::with_three_nodes_each(&|node| {
+            format!("{} coterie.wall_ms={}", settings("yes"), date(node))
+        });
+        (world.tls, world.origin_unix_seconds) = (Some(client()), 1_800_000_000);
+        world.pass_ms(3_000);
+        assert_eq!(world.redis_as(TOKEN, "SET a 1"), "+OK\r\n", "{wrong_ms}");
+    }
+}
+
+#[test]
+fn during_a_rotation_either_authority_is_enough() {
+    let mut world = locked();
+    let established = world.connect_many(RESP_PORT, 1)[0];
+    world.administer("PUT /v1/security/rotation", "");
+    let both =
+        Certificate::parse_all(world.call_as(TOKEN, "GET /v1/security/ca", "").body.as_bytes())
+            .unwrap();
+    let trusts = |world: &mut World| {
+        [1, 0].map(|index| {
+            world.tls = Some(tls::Client { anchors: vec![both[index].clone()], ..client() });
+            is_trusted(world)
+        })
+    };
+    assert_eq!(trusts(&mut world), [true, true]);
+    world.administer("DELETE /v1/security/rotation", "");
+    assert_eq!(trusts(&mut world), [false, true]);
+    assert_eq!(world.send(established, &format!("AUTH {TOKEN}\r\n")), "+OK\r\n");
+}
+
+#[test]
+fn a_certificate_counts_while_a_user_lists_it() {
+    let (mut world, key) = (locked(), Key::of_secret([8; 32]));
+    let certificate = Certificate::of_user(&key);
+    world.put_user("shop", &format!("on cert={} ~shop:* +@all", certificate.fingerprint()));
+    world.tls =
+        Some(tls::Client { identity: Some(Identity::new(&[certificate], key)), ..client() });
+    assert_eq!(world.redis("SET shop:a 1; ACL WHOAMI"), "+OK\r\n$4\r\nshop\r\n");
+    assert_eq!(world.call_as("", "GET /v1/kv/shop:a", "").body, "1");
+    world.put_user("shop", "on ~shop:* +@all");
+    assert!(world.redis("GET shop:a").starts_with("-NOAUTH"));
+    assert_eq!(world.call_as("", "GET /v1/kv/shop:a", "").status, 401);
+}
+
+#[test]
+fn all_connections_can_use_tls_at_once() {
+    let mut world = locked();
+    world.add_shop();
+    let connections = world.connect_many(RESP_PORT, 1_000);
+    let replies = world.send_all(&connections, &format!("AUTH {PASSWORD}\r\nEXISTS shop:a\r\n"));
+    assert_eq!(replies.iter().filter(|it| *it == "+OK\r\n:0\r\n").count(), 1_000);
+    let value = "v".repeat(100_000);
+    let request =
+        format!("*3\r\n$3\r\nSET\r\n$6\r\nshop:a\r\n$100000\r\n{value}\r\nGET shop:a\r\n");
+    for reply in world.send_all(&connections[..60], &request) {
+        assert!(
+            reply == format!("+OK\r\n$100000\r\n{value}\r\n"),
+            "{} bytes: {reply:.80}",
+            reply.len()
+        );
+    }
+}
+
+#[test]
+fn a_handshake_that_stalls_or_is_nonsense_is_ended() {
+    let mut world = World::with(&settings("yes"));
+    for start in [
+        &b"\x16"[..],
+        b"\x16\x03\x01\x3f\xff",
+        b"\x16\x03\x01\xff\xff",
+        b"\x16\x03\x01\0\x04\x01\0\0\0",
+    ] {
+        let connection = world.connect();
+        world.machine.send(connection, start);
+        world.pass_ms(12_000);
+        world.machine.receive(connection, <[u8]>::len);
+        assert!(world.is_closed(connection), "{start:?}");
+    }
+}

@@ -1,0 +1,74 @@
+//! Who makes an HTTP request, and by which way.
+
+use alloc::format;
+use alloc::string::String;
+use core::net::IpAddr;
+
+use acl::Caller;
+use base::NodeId;
+use crypto::Digest;
+use net::host::{ConnectionId, HostStack};
+use net::http::Request;
+
+/// What a connection tells about its client.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Transport {
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) is_encrypted: bool,
+    /// That of its certificate.
+    pub(crate) fingerprint: Option<Digest>,
+}
+
+impl Transport {
+    pub(crate) fn of(stack: &HostStack, id: ConnectionId) -> Transport {
+        let session = stack.session(id);
+        Transport {
+            address: stack.remote(id).map(|it| it.ip()),
+            is_encrypted: session.is_some(),
+            fingerprint: session.and_then(tls::Session::fingerprint),
+        }
+    }
+}
+
+/// How a browser reaches the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Way {
+    Clear,
+    Tls,
+    /// Through the proxy of `coterie console` on this port, as `node-I.localhost`.
+    Proxy(u16),
+}
+
+impl Way {
+    pub(super) fn of(request: &Request, transport: Transport) -> Way {
+        match transport.is_encrypted {
+            true => Way::by_proxy(request).unwrap_or(Way::Tls),
+            false => Way::Clear,
+        }
+    }
+
+    pub(super) fn by_proxy(request: &Request) -> Option<Way> {
+        let host = request.field("host")?;
+        let (_, port) = host.strip_prefix("node-")?.split_once(".localhost:")?;
+        port.parse().ok().map(Way::Proxy)
+    }
+
+    /// The URL of a node, given that of its HTTP port.
+    pub(super) fn url(self, node: NodeId, plain: &str) -> String {
+        match (self, plain.strip_prefix("http://")) {
+            (Way::Proxy(port), _) => format!("http://node-{node}.localhost:{port}"),
+            (Way::Tls, Some(host)) => {
+                format!("https://{host}{}", if host.contains(':') { "" } else { ":80" })
+            }
+            _ => plain.into(),
+        }
+    }
+}
+
+/// A client that is let in.
+#[derive(Clone, Debug)]
+pub(crate) struct Visitor {
+    /// `None` for a page that needs no user.
+    pub(crate) caller: Option<Caller>,
+    pub(crate) way: Way,
+}

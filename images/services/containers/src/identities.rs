@@ -1,0 +1,140 @@
+//! The users and secrets of containers, and who may touch a container that has them.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use acl::{Caller, DEFAULT, Grant};
+use crypto::SealingKey;
+use kv::command::{Command, permission_of};
+use sched::spec::Template;
+use security::State;
+use service::{Permission, Request, ServiceError, forbidden, invalid};
+use wasi::Operation;
+
+use crate::{Containers, arguments};
+
+const GET: Permission = permission_of("get");
+const SET: Permission = permission_of("set");
+const APPEND: Permission = permission_of("append");
+const SET_RANGE: Permission = permission_of("setrange");
+const DEL: Permission = permission_of("del");
+const SCAN: Permission = permission_of("scan");
+
+/// The commands that change a container, or show what it knows.
+const GUARDED: [&str; 8] = [
+    "container.put",
+    "container.get",
+    "container.delete",
+    "scale",
+    "restart",
+    "migrate",
+    "snapshot",
+    "logs",
+];
+
+#[derive(Default)]
+pub(super) struct Identities {
+    pub(super) state: Arc<State>,
+    pub(super) key: Option<SealingKey>,
+}
+
+impl Identities {
+    /// Allows a command for `/kv`, if the container's user may give it.
+    pub(super) fn grant(
+        &self,
+        template: &Template,
+        operation: Operation,
+        command: &Command,
+    ) -> Option<Grant> {
+        let permission = match operation {
+            Operation::Get => GET,
+            Operation::Put | Operation::Create => SET,
+            Operation::Append => APPEND,
+            Operation::Overwrite(_) => SET_RANGE,
+            Operation::Delete => DEL,
+            Operation::List => SCAN,
+        };
+        let policy = &self.state.policy;
+        let caller = policy.caller(policy.named(user_of(template))?.login)?;
+        caller
+            .has(|it| it.allow(&permission) && command.check(it, false).is_ok())
+            .then_some(caller.grant)
+    }
+
+    /// The names and values of a container's secrets.
+    pub(super) fn secrets<'a>(
+        &self,
+        template: &'a Template,
+    ) -> Result<Vec<(&'a str, Vec<u8>)>, String> {
+        let open = |name: &'a sched::Name| {
+            let secret =
+                self.state.secret(name.as_str()).ok_or(format!("there is no secret '{name}'"))?;
+            let value = self.key.as_ref().and_then(|key| secret.open(key));
+            Ok((
+                name.as_str(),
+                value.ok_or(format!("this node lacks the key of the secret '{name}'"))?,
+            ))
+        };
+        template.secrets.iter().map(open).collect()
+    }
+
+    /// A program can pass on whatever it may use. So whoever chooses it, or looks into it, must hold all that.
+    fn check(&self, template: &Template, caller: &Caller) -> Result<(), ServiceError> {
+        let name = user_of(template);
+        let user = self.state.policy.named(name).filter(|it| it.is_enabled || name != DEFAULT);
+        let covers = |own: &acl::Rights| {
+            user.is_none_or(|user| {
+                let lacks = |it: &Permission| user.rights.allow(it) && !own.allow(it);
+                own.cover_keys(&user.rights)
+                    && ![GET, SET, APPEND, SET_RANGE, DEL, SCAN].iter().any(lacks)
+            })
+        };
+        if caller.is_anonymous() && name != DEFAULT || !caller.has(covers) {
+            return Err(forbidden(format_args!(
+                "the container has the keys of the user '{name}', and this user does not"
+            )));
+        }
+        match template.secrets.iter().find(|it| !caller.has(|own| own.allow_secret(it.as_str()))) {
+            Some(name) => Err(forbidden(format_args!(
+                "the container has the secret '{name}', and this user does not"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The same for a new template, whose user and secrets must exist.
+    pub(super) fn check_new(
+        &self,
+        template: &Template,
+        caller: &Caller,
+    ) -> Result<(), ServiceError> {
+        self.check(template, caller)?;
+        if self.state.policy.named(user_of(template)).is_none() {
+            return Err(invalid(format_args!("user: there is no user '{}'", user_of(template))));
+        }
+        let missing = template.secrets.iter().find(|it| self.state.secret(it.as_str()).is_none());
+        missing.map_or(Ok(()), |name| {
+            Err(invalid(format_args!("secrets: there is no secret '{name}'")))
+        })
+    }
+}
+
+fn user_of(template: &Template) -> &str {
+    template.user.as_deref().unwrap_or(DEFAULT)
+}
+
+impl Containers {
+    /// Checks a request against all revisions of the container that it names.
+    pub(super) fn check_caller(&self, request: &Request) -> Result<(), ServiceError> {
+        let name = arguments::name(request).ok().filter(|_| GUARDED.contains(&request.command));
+        let Some(name) = name else { return Ok(()) };
+        let known =
+            self.scheduler.state().containers().get(&name).into_iter().flat_map(|it| &it.revisions);
+        known
+            .map(|it| &**it)
+            .chain(self.runs.revisions_of(&name))
+            .try_for_each(|it| self.identities.check(&it.template, &request.caller))
+    }
+}

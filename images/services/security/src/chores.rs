@@ -1,0 +1,136 @@
+//! What the service does without a request: the leader records the members and locks a cluster that starts
+//! locked, and a replica of the ledger anchors the audit trail. No change waits for any of it.
+
+use alloc::boxed::Box;
+use alloc::format;
+
+use base::{Duration, Instant, NodeId};
+use kv::Reply;
+use security::{Action, State};
+use service::{Effect, ErrorCode, Outcome, Roster, Ticket};
+
+use crate::{VERSION, own_change};
+
+/// No request has this number.
+pub(crate) const TICKET: Ticket = Ticket(u64::MAX);
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// A ledger that is full, or has no quorum, is rarely asked again.
+const ANCHOR_RETRY_AFTER: Duration = Duration::from_secs(30);
+/// Each node waits this much longer than the one before it, so that usually one anchors a series of changes.
+const ANCHOR_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Chores {
+    id: NodeId,
+    starts_locked: bool,
+    is_leader: bool,
+    roster: Roster,
+    /// A cluster whose members and users have never changed gets no entry in its log.
+    have_members_changed: bool,
+    has_ledger: bool,
+    /// When to look for work; `None` while there is none, or some is in progress.
+    due: Option<Instant>,
+    is_busy: bool,
+    anchor_at: Option<Instant>,
+    /// The record whose hash is being appended.
+    anchoring: Option<u64>,
+}
+
+impl Chores {
+    pub(crate) fn new(id: NodeId, starts_locked: bool) -> Chores {
+        Chores {
+            id,
+            starts_locked,
+            is_leader: false,
+            roster: Roster::default(),
+            have_members_changed: false,
+            has_ledger: true,
+            due: None,
+            is_busy: false,
+            anchor_at: None,
+            anchoring: None,
+        }
+    }
+
+    pub(crate) fn wake(&mut self) {
+        self.due = (!self.is_busy).then_some(Instant::ORIGIN);
+    }
+
+    pub(crate) fn handle_leader(&mut self, leader: Option<NodeId>) {
+        self.is_leader = leader == Some(self.id);
+        self.wake();
+    }
+
+    pub(crate) fn handle_roster(&mut self, roster: &Roster) {
+        self.have_members_changed |=
+            !self.roster.voters.is_empty() && self.roster.voters != roster.voters;
+        self.roster = roster.clone();
+        self.wake();
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(crate) fn poll_effect(&mut self, state: &State, now: Instant) -> Option<Effect> {
+        self.due.take_if(|due| *due <= now)?;
+        let proposal = self.action(state).map(|action| Effect::Propose(TICKET, own_change(action)));
+        let effect = proposal.or_else(|| self.anchor(state, now));
+        self.is_busy = effect.is_some();
+        effect
+    }
+
+    fn action(&self, state: &State) -> Option<Action> {
+        let Roster { voters, retired, version } = &self.roster;
+        if !self.is_leader || *version < VERSION {
+            return None;
+        }
+        if self.starts_locked && state.policy.lock().is_none() {
+            return Some(Action::LockAtFirst);
+        }
+        let is_recorded = (voters, retired) == (&state.members.0, &state.members.1);
+        (!is_recorded && (self.have_members_changed || state.revision() > 0))
+            .then(|| Action::Members(voters.clone(), retired.clone()))
+    }
+
+    fn anchor(&mut self, state: &State, now: Instant) -> Option<Effect> {
+        let (number, hash) = state.trail.head();
+        // A backup can only be restored into a cluster whose ledger is empty.
+        let is_untouched = state.trail.records.iter().all(|it| it.actor == crate::CLUSTER);
+        if is_untouched
+            || !self.has_ledger
+            || !state.policy.is_locked()
+            || number == state.trail.anchor.0
+        {
+            self.anchor_at = None;
+            return None;
+        }
+        let rank = self.roster.voters.partition_point(|voter| *voter < self.id);
+        let at = *self.anchor_at.get_or_insert(now + ANCHOR_DELAY.times(rank as u64 + 1));
+        if now < at {
+            self.due = Some(at);
+            return None;
+        }
+        (self.anchoring, self.anchor_at) = (Some(number), None);
+        let entry = format!("coterie audit {number} {hash}");
+        Some(Effect::Call(TICKET, Box::new(ledger_service::Append(entry.into()))))
+    }
+
+    pub(crate) fn handle_outcome(&mut self, outcome: Outcome, now: Instant) -> Option<Effect> {
+        match (self.anchoring.take(), outcome) {
+            (Some(number), Outcome::Executed(Reply::Array(ref receipt)))
+                if let Some(Reply::Integer(position)) = receipt.first() =>
+            {
+                let action = Action::Anchored(number, position.cast_unsigned());
+                return Some(Effect::Propose(TICKET, own_change(action)));
+            }
+            (Some(_), Outcome::Failed(error)) if error.code() == ErrorCode::Absent => {
+                self.has_ledger = false
+            }
+            (Some(_), _) => self.anchor_at = Some(now + ANCHOR_RETRY_AFTER),
+            (None, _) => {}
+        }
+        (self.is_busy, self.due) = (false, Some(now + RETRY_AFTER));
+        None
+    }
+}

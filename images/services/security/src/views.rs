@@ -1,0 +1,119 @@
+//! Reports. None shows a secret, or the hash of a password.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use acl::{Credential, User};
+use base::Instant;
+use service::query::number;
+use service::{Request, Response, ServiceError};
+use shell::{Listing, Record, Report, Value};
+
+use crate::changes::text;
+use crate::refusals::words;
+use crate::{NO_KEY, Security};
+
+impl Security {
+    pub(crate) fn query(
+        &mut self,
+        request: &Request,
+        now: Instant,
+    ) -> Result<Response, ServiceError> {
+        let (state, first) = (&self.state, request.arguments.first().cloned().unwrap_or_default());
+        let listing = match request.command {
+            "status" => return Ok(self.status().into()),
+            "ca" | "shell.ca" => {
+                let (_, issuer) = self.keys.as_mut().ok_or(NO_KEY)?;
+                let pem: String = issuer.anchors().iter().map(tls::Certificate::to_pem).collect();
+                return Ok(Response::Data(pem.trim_end().to_string().into()));
+            }
+            "users" => users(state.policy.users().iter().map(|it| &**it)),
+            "user.get" => match state.policy.named(&text(&first)) {
+                Some(user) => {
+                    return Ok(Record::default()
+                        .with("name", Value::text(&user.name))
+                        .with("rules", rules(user))
+                        .into());
+                }
+                None => return Ok(Response::Nothing("no such user")),
+            },
+            "secrets" => Listing::of(&state.secrets)
+                .column("name", |it| Value::text(&it.name))
+                .column("bytes", |it| it.bytes())
+                .build(),
+            "certificates" => Listing::of(&state.certificates)
+                .column("name", |it| Value::text(&it.name))
+                .column("hosts", |it| Value::text(Vec::from_iter(it.hosts()).join(" ")))
+                .column("expires_unix_seconds", |it| it.expires())
+                .column("days_left", |it| {
+                    it.expires().saturating_sub(self.unix_seconds(now)) / 86_400
+                })
+                .build(),
+            "audit" => self.audit(number("after", &first, 0..=u64::MAX)?.unwrap_or(0)),
+            "refusals" => self.refusals(now),
+            _ => return self.answer_redis(request, now),
+        };
+        Ok(Response::Report(Report::Listing(listing)))
+    }
+
+    fn status(&self) -> Record {
+        let (state, (records, hash)) = (&self.state, self.state.trail.head());
+        let (anchored, position) = state.trail.anchor;
+        Record::default()
+            .with("is_locked", state.policy.is_locked())
+            .with("has_key", self.keys.is_some())
+            .with("is_rotating", state.authorities.previous.is_some())
+            .with("users", state.policy.users().len())
+            .with("secrets", state.secrets.len())
+            .with("certificates", state.certificates.len())
+            .with("audit_records", records)
+            .with("audit_hash", Value::text(hash))
+            .with("anchored_record", (anchored > 0).then_some(anchored))
+            .with("anchor_position", (anchored > 0).then_some(position))
+    }
+
+    fn audit(&self, after: u64) -> Listing {
+        Listing::of(self.state.trail.records.iter().filter(|it| it.number > after))
+            .column("number", |it| it.number)
+            .column("unix_ms", |it| it.unix_ms)
+            .column("actor", |it| Value::text(&it.actor))
+            .column("text", |it| Value::text(&it.text))
+            .column("hash", |it| Value::text(it.hash))
+            .build()
+    }
+
+    fn refusals(&self, now: Instant) -> Listing {
+        let given = |text: &str| (!text.is_empty()).then(|| Value::text(text));
+        Listing::of(&self.refusals.latest)
+            .column("seconds_ago", |(.., at)| now.since(*at).as_millis() / 1_000)
+            .column("count", |(_, count, _)| *count)
+            .column("address", |(it, ..)| it.address.map(Value::text))
+            .column("user", |(it, ..)| given(&it.user))
+            .column("reason", |(it, ..)| words(it.reason).0)
+            .column("permission", |(it, ..)| given(words(it.reason).1))
+            .build()
+    }
+}
+
+fn users<'a>(all: impl Iterator<Item = &'a User>) -> Listing {
+    let count = |user: &User, is_it: fn(&Credential) -> bool| {
+        user.credentials.iter().filter(|(it, _)| is_it(it)).count()
+    };
+    Listing::of(all)
+        .column("name", |user| Value::text(&user.name))
+        .column("is_enabled", |user| user.is_enabled)
+        .column("passwords", |user| {
+            count(user, |it| matches!(it, Credential::Password(_) | Credential::Token))
+        })
+        .column("certificates", |user| count(user, |it| matches!(it, Credential::Certificate(_))))
+        .column("rules", |user| rules(user))
+        .build()
+}
+
+/// Those that are about rights, and `nopass`.
+fn rules(user: &User) -> Value {
+    let open = user.login_of(Credential::Nothing).map(|_| acl::Rule::Add(Credential::Nothing));
+    Value::text(
+        Vec::from_iter(open.iter().chain(&user.rights.rules()).map(ToString::to_string)).join(" "),
+    )
+}

@@ -1,0 +1,236 @@
+//! Encrypted and signed backups: files of age, version 1 (<https://c2sp.org/age>), for one X25519 key.
+//!
+//! A second stanza, which `age` ignores, has the Ed25519 signature of the content's SHA-256 hash. So knowing
+//! the public key is not enough to make a backup that is accepted. The crate `age` would add 152 crates to
+//! the first build; this is only the framing around the ciphers that the nodes have anyway.
+
+use std::io::{self, BufRead, Read, Seek, Write};
+
+use anyhow::{Context, ensure};
+use base64ct::{Base64Unpadded, Encoding};
+use crypto::{Cipher, Hasher, KEY_BYTES, Random, Signature, TAG_BYTES};
+use crypto::{hkdf, hmac, public_key, shared_secret};
+
+use crate::MasterKey;
+
+/// The first bytes of such a file.
+pub const ENVELOPE_MAGIC: &str = "age-encryption.org/v1\n";
+const KEY_STANZA: &str = "-> X25519 ";
+const SIGNATURE_STANZA: &str = "-> coterie-signature ";
+const END: &str = "--- ";
+const HEADER_MAX_BYTES: u64 = 4_096;
+const CHUNK_BYTES: usize = 64 * 1024;
+const DAMAGED: &str = "the encrypted backup is damaged, or incomplete";
+
+type FileKey = [u8; 16];
+
+/// None of the keys is that of the file.
+#[derive(Debug, thiserror::Error)]
+#[error("the backup is encrypted with another key")]
+pub struct OtherKey;
+
+/// Encrypts and signs all of `plain`.
+///
+/// # Errors
+/// If a file fails.
+pub fn seal(
+    key: &MasterKey,
+    random: &mut Random,
+    (mut plain, mut out): (impl Read + Seek, impl Write),
+) -> anyhow::Result<()> {
+    let mut hasher = Hasher::new();
+    plain.rewind()?;
+    for_chunks(&mut plain, CHUNK_BYTES, |chunk, _| Ok(_ = hasher.update(chunk)))?;
+    let signature = key.backup_signer().sign_message(&hasher.finish().0);
+    let (file_key, nonce) = (random.number().to_le_bytes(), random.number().to_le_bytes());
+    out.write_all(header(key, &file_key, random.bytes(), &signature)?.as_bytes())?;
+    out.write_all(&nonce)?;
+    let cipher = Cipher::new(&hkdf(&file_key, &nonce, "payload"));
+    plain.rewind()?;
+    for_chunks(&mut plain, CHUNK_BYTES, |chunk, nonce| {
+        let tag = cipher.encrypt_with(nonce, &[], chunk);
+        Ok(out.write_all(chunk).and_then(|()| out.write_all(&tag))?)
+    })?;
+    Ok(out.flush()?)
+}
+
+fn header(
+    key: &MasterKey,
+    file_key: &FileKey,
+    ephemeral: [u8; KEY_BYTES],
+    signature: &Signature,
+) -> anyhow::Result<String> {
+    let (share, text) = (public_key(ephemeral), Base64Unpadded::encode_string);
+    let mut wrapped = *file_key;
+    let tag = wrapping(key, &share).context("the random bytes are unusable")?.encrypt(
+        0,
+        &[],
+        &mut wrapped,
+    );
+    let (share, wrapped, signature) =
+        (text(&share), text(&[wrapped, tag].concat()), text(&signature.0));
+    let header = format!(
+        "{ENVELOPE_MAGIC}{KEY_STANZA}{share}\n{wrapped}\n{SIGNATURE_STANZA}{signature}\n\n{END}"
+    );
+    Ok(format!("{header}{}\n", authenticator(file_key, &header)))
+}
+
+/// The cipher for the key of the file.
+fn wrapping(key: &MasterKey, share: &[u8]) -> Option<Cipher> {
+    let salt = [share, &public_key(key.0)].concat();
+    Some(Cipher::new(&hkdf(&shared_secret(key.0, share)?, &salt, "age-encryption.org/v1/X25519")))
+}
+
+/// That of a header up to [`END`].
+fn authenticator(file_key: &FileKey, header: &str) -> String {
+    let key = hkdf(file_key, &[], "header");
+    Base64Unpadded::encode_string(&hmac(&*key, &mut [header.trim_end().as_bytes()].into_iter()))
+}
+
+/// Decrypts a file, and returns which of the keys has signed it. Until then, `out` must not be trusted.
+///
+/// # Errors
+/// [`OtherKey`]; or if it is damaged, or not signed.
+pub fn unseal<'a>(
+    keys: &'a [MasterKey],
+    mut file: impl BufRead,
+    mut out: impl Write,
+) -> anyhow::Result<&'a MasterKey> {
+    let header = read_header(&mut file).context(DAMAGED)?;
+    let found = keys.iter().find_map(|key| Some((key, unwrap(key, &header)?)));
+    let (key, file_key) = found.ok_or(OtherKey)?;
+    let (covered, given) = header.split_at(header.rfind(END).context(DAMAGED)? + END.len());
+    ensure!(given == authenticator(&file_key, covered) + "\n", DAMAGED);
+    let signature = header.lines().find_map(|line| decode(line.strip_prefix(SIGNATURE_STANZA)?));
+    let signature = Signature(signature.context("the backup is not signed")?);
+    let mut nonce = [0; 16];
+    file.read_exact(&mut nonce).context(DAMAGED)?;
+    let (cipher, mut hasher) = (Cipher::new(&hkdf(&file_key, &nonce, "payload")), Hasher::new());
+    for_chunks(&mut file, CHUNK_BYTES + TAG_BYTES, |chunk, nonce| {
+        let (text, tag) = chunk.split_last_chunk_mut().context(DAMAGED)?;
+        cipher.decrypt_with(nonce, &[], text, tag).ok().context(DAMAGED)?;
+        hasher.update(text);
+        Ok(out.write_all(text)?)
+    })?;
+    let is_signed =
+        key.backup_signer().verifying_key().verifies_message(&hasher.finish().0, &signature);
+    ensure!(is_signed, "the backup is not signed with its key");
+    out.flush()?;
+    Ok(key)
+}
+
+fn read_header(file: &mut impl BufRead) -> io::Result<String> {
+    let (mut header, mut file) = (String::new(), file.take(HEADER_MAX_BYTES));
+    loop {
+        let start = header.len();
+        if file.read_line(&mut header)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        } else if header[start..].starts_with(END) {
+            return Ok(header);
+        }
+    }
+}
+
+fn unwrap(key: &MasterKey, header: &str) -> Option<FileKey> {
+    header.lines().zip(header.lines().skip(1)).find_map(|(line, body)| {
+        let share: [u8; KEY_BYTES] = decode(line.strip_prefix(KEY_STANZA)?)?;
+        let body: [u8; 32] = decode(body)?;
+        let (mut file_key, tag) = (*body.first_chunk()?, body.last_chunk()?);
+        wrapping(key, &share)?.decrypt(0, &[], &mut file_key, tag).ok().map(|()| file_key)
+    })
+}
+
+fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
+    Base64Unpadded::decode_vec(text).ok()?.try_into().ok()
+}
+
+/// Hands each chunk to `handle` with its nonce, which has its number and whether it is the last.
+fn for_chunks(
+    file: &mut impl Read,
+    bytes: usize,
+    mut handle: impl FnMut(&mut [u8], [u8; 12]) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut read = |chunk: &mut Vec<u8>| {
+        chunk.clear();
+        file.take(bytes as u64).read_to_end(chunk)
+    };
+    let (mut chunk, mut next) = (Vec::with_capacity(bytes), Vec::with_capacity(bytes));
+    read(&mut chunk)?;
+    for number in 0_u64.. {
+        let (is_last, mut nonce) = (read(&mut next)? == 0, [0; 12]);
+        nonce[3..11].copy_from_slice(&number.to_be_bytes());
+        nonce[11] = is_last.into();
+        handle(&mut chunk, nonce)?;
+        if is_last {
+            break;
+        }
+        std::mem::swap(&mut chunk, &mut next);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sealed(key: &MasterKey, plain: &[u8]) -> Vec<u8> {
+        let mut file = Vec::new();
+        seal(key, &mut Random::predictable(1), (io::Cursor::new(plain), &mut file)).unwrap();
+        file
+    }
+
+    fn opened(key: &MasterKey, file: &[u8]) -> anyhow::Result<Vec<u8>> {
+        let (keys, mut plain) = ([MasterKey::new([9; 32]), key.clone()], Vec::new());
+        assert_eq!(unseal(&keys, file, &mut plain)?, key);
+        Ok(plain)
+    }
+
+    #[test]
+    fn a_file_of_any_length_opens_with_its_key_alone() {
+        let key = MasterKey::parse(&MasterKey::new([1; 32]).to_text()).unwrap();
+        for length in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES] {
+            let plain = vec![7; length];
+            let file = sealed(&key, &plain);
+            assert_eq!(opened(&key, &file).unwrap(), plain);
+            assert!(opened(&MasterKey::new([2; 32]), &file).unwrap_err().is::<OtherKey>());
+            assert!(
+                opened(&key, &file[..file.len().saturating_sub(CHUNK_BYTES + TAG_BYTES)]).is_err()
+            );
+        }
+    }
+
+    #[test]
+    fn no_byte_can_be_changed_added_or_cut_off() {
+        let key = MasterKey::new([1; 32]);
+        let file = sealed(&key, b"content");
+        assert!(opened(&key, &[&file, &[0][..]].concat()).is_err());
+        for at in 0..file.len() {
+            let mut changed = file.clone();
+            changed[at] ^= 1;
+            assert!(opened(&key, &changed).is_err() && opened(&key, &file[..at]).is_err(), "{at}");
+        }
+    }
+
+    #[test]
+    fn encrypting_for_the_key_is_not_signing() {
+        let key = MasterKey::new([1; 32]);
+        let signature =
+            MasterKey::new([2; 32]).backup_signer().sign_message(&crypto::Digest::of(&[]).0);
+        let mut file = header(&key, &[3; 16], [4; 32], &signature).unwrap().into_bytes();
+        let cipher = Cipher::new(&hkdf(&[3; 16], &[5; 16], "payload"));
+        file.extend([5; 16]);
+        file.extend(cipher.encrypt_with([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], &[], &mut []));
+        assert!(opened(&key, &file).unwrap_err().to_string().contains("not signed with"));
+    }
+
+    #[test]
+    fn a_key_file_has_exactly_one_key() {
+        let text = MasterKey::new([1; 32]).to_text();
+        assert!(MasterKey::parse(&format!("\u{feff}{}", text.replace('\n', " \r\n"))).is_some());
+        for wrong in
+            ["", "# a", &text.repeat(2), &text[..text.len() - 2], &text.replace("AGE-", "EGA-")]
+        {
+            assert!(MasterKey::parse(wrong).is_none(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! `console`. A browser does not know the cluster's authority, so it reaches a locked cluster through a proxy
+//! on loopback, which only adds TLS: the token stays with the browser. Node I is `node-I.localhost` there.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use anyhow::Context;
+use launcher::cluster::client::Encrypted;
+use launcher::cluster::state::Description;
+use launcher::cluster::{status, token, trust};
+use launcher::script;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const HEAD_MAX_BYTES: usize = 16 * 1024;
+
+/// Prints the link, and runs the proxy if it is needed.
+pub(crate) fn show_console(
+    description: &Description,
+    port: Option<u16>,
+    is_json: bool,
+) -> anyhow::Result<()> {
+    let nodes = status::of(description);
+    if trust::anchors().is_empty() {
+        return token::show(description, is_json);
+    }
+    let node = nodes.iter().find(|it| it.raft.is_some());
+    let node = node
+        .with_context(|| format!("no node answers; see '{}'", script::on_this_cluster("status")))?
+        .node;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.unwrap_or(0)))
+        .context("cannot listen on that port")?;
+    let fragment = token::current().map(|token| format!("#token={token}")).unwrap_or_default();
+    let port = listener.local_addr()?.port();
+    token::print(format!("http://node-{node}.localhost:{port}/{fragment}"), None, is_json)?;
+    eprintln!("The link works while this command runs; Ctrl-C ends it.");
+    std::thread::scope(|scope| {
+        for browser in listener.incoming().flatten() {
+            // The browser sees a failure as the end of its connection.
+            drop(
+                std::thread::Builder::new()
+                    .spawn_scoped(scope, || drop(serve(description, browser))),
+            );
+        }
+    });
+    Ok(())
+}
+
+/// The node that the head of a request is for.
+fn node_of(head: &[u8]) -> Option<u16> {
+    let head = String::from_utf8_lossy(head).to_ascii_lowercase();
+    let host = head
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .find_map(|line| line.strip_prefix("host:"))?;
+    host.trim().strip_prefix("node-")?.split_once(".localhost:")?.0.parse().ok()
+}
+
+/// A browser uses a connection for one host alone.
+fn serve(description: &Description, mut browser: TcpStream) -> io::Result<()> {
+    let (mut bytes, mut length) = (vec![0; HEAD_MAX_BYTES], 0);
+    browser.set_read_timeout(Some(TIMEOUT))?;
+    while !bytes[..length].windows(4).any(|it| it == b"\r\n\r\n") {
+        length += Some(browser.read(&mut bytes[length..])?)
+            .filter(|it| *it > 0)
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
+    }
+    let Some(node) = node_of(&bytes[..length]).filter(|node| description.nodes.contains(node))
+    else {
+        return browser.write_all(
+            b"HTTP/1.1 421 Misdirected Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n",
+        );
+    };
+    let stream = TcpStream::connect_timeout(&description.http(node), TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    [&stream, &browser].iter().try_for_each(|it| it.set_nodelay(true))?;
+    let mut node = Encrypted::connect(stream, trust::anchors())?;
+    node.write_all(&bytes[..length])?;
+    loop {
+        let mut ends = [&browser, &node.stream]
+            .map(|it| it.as_fd())
+            .map(|it| PollFd::new(it, PollFlags::POLLIN));
+        poll(&mut ends, PollTimeout::NONE)?;
+        let [has_request, mut has_response] = ends.map(|it| it.any() == Some(true));
+        if has_request && !pass(&mut browser, &mut node, &mut bytes)? {
+            return Ok(());
+        }
+        while std::mem::take(&mut has_response) || node.is_readable()? {
+            if !pass(&mut node, &mut browser, &mut bytes)? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Returns `false` at the end.
+fn pass(from: &mut impl Read, to: &mut impl Write, bytes: &mut [u8]) -> io::Result<bool> {
+    let count = from.read(bytes)?;
+    to.write_all(&bytes[..count]).map(|()| count > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_names_of_nodes_are_served() {
+        let of = |fields: &str| node_of(format!("GET / HTTP/1.1\r\n{fields}\r\n\r\n").as_bytes());
+        assert_eq!(of("a: b\r\nHost: Node-12.localhost:80"), Some(12));
+        for wrong in [
+            "Host: localhost:80",
+            "Host: node-1.localhost.example:80",
+            "a: b\r\n\r\nHost: node-1.localhost:80",
+        ] {
+            assert_eq!(of(wrong), None, "{wrong}");
+        }
+    }
+}

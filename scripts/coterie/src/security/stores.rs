@@ -1,0 +1,93 @@
+//! `secret` and `certificate`: things that are stored encrypted under a name, and never read back.
+
+use std::io::{IsTerminal, Read, stdin};
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use launcher::arguments::absolute_path;
+use launcher::cluster::state::Folder;
+use launcher::file;
+use launcher::program::UsageError;
+
+use super::{Cluster, print, subject, table};
+use crate::command_line::parse_name;
+
+/// A kind of such things.
+pub(super) struct Store {
+    noun: &'static str,
+    columns: &'static [&'static str],
+    /// What stands between the contents of several files.
+    separator: &'static [u8],
+}
+
+pub(super) const SECRETS: Store =
+    Store { noun: "secret", columns: &["name", "bytes"], separator: b"" };
+pub(super) const CERTIFICATES: Store =
+    Store { noun: "certificate", columns: &["name", "hosts", "days_left"], separator: b"\n" };
+
+/// More than a node takes, so that it is the one to explain its limit.
+const READ_MAX_BYTES: u64 = 128 << 10;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Request {
+    /// list (default), set or remove
+    action: Option<Action>,
+    /// Its name
+    #[arg(value_name = "NAME", value_parser = parse_name)]
+    subject: Option<String>,
+    /// What to set (default: standard input)
+    #[arg(value_name = "FILE", value_parser = absolute_path())]
+    files: Vec<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Action {
+    List,
+    Set,
+    Remove,
+}
+
+impl Request {
+    pub(super) fn run(&self, folder: &Folder, store: Store) -> anyhow::Result<()> {
+        let (action, noun) = (self.action.unwrap_or(Action::List), store.noun);
+        let name = subject(self.subject.as_deref(), action == Action::List)?;
+        ensure!(
+            self.files.is_empty() || action == Action::Set,
+            UsageError("only 'set' takes files".into())
+        );
+        let body =
+            if action == Action::Set { self.read()?.join(store.separator) } else { Vec::new() };
+        let (cluster, path) = (Cluster::connect(folder)?, format!("/v1/{noun}s/{name}"));
+        let (report, text) = match action {
+            Action::List => {
+                let listing = cluster.get(path.trim_end_matches('/'))?;
+                let text = table(&listing, store.columns);
+                (listing, text)
+            }
+            Action::Set => (cluster.change("PUT", &path, &body)?, format!("set {noun} '{name}'")),
+            Action::Remove => {
+                (cluster.change("DELETE", &path, &[])?, format!("removed {noun} '{name}'"))
+            }
+        };
+        print(self.is_json, &report, &text)
+    }
+
+    fn read(&self) -> anyhow::Result<Vec<Vec<u8>>> {
+        if self.files.is_empty() {
+            ensure!(!stdin().is_terminal(), "name a file, or pipe the content into this command");
+            let mut bytes = Vec::new();
+            stdin().take(READ_MAX_BYTES).read_to_end(&mut bytes)?;
+            ensure!(!bytes.is_empty(), "standard input is empty");
+            return Ok(vec![bytes]);
+        }
+        // Somebody may have given the value in the place of a file.
+        let read = |(number, path): (usize, &PathBuf)| {
+            file::read_start(path, READ_MAX_BYTES)
+                .with_context(|| format!("cannot read file {number} of the command line"))
+        };
+        (1..).zip(&self.files).map(read).collect()
+    }
+}

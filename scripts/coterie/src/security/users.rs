@@ -1,0 +1,200 @@
+//! `user`. Passwords and keys are made here, and nodes only get their hashes.
+
+mod credentials;
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use launcher::arguments::absolute_path;
+use launcher::cluster::api::Answer;
+use launcher::cluster::state::Folder;
+use launcher::cluster::{absolute, containers};
+use launcher::program::UsageError;
+use launcher::script;
+use serde_json::{Value, json};
+
+use super::{Cluster, print, subject, table};
+use credentials::Credentials;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Request {
+    /// list (default); add; set, to replace its rights; renew, to replace its password and certificate; or
+    /// remove
+    action: Option<Action>,
+    /// The user
+    #[arg(value_name = "NAME", value_parser = parse_user)]
+    subject: Option<String>,
+    #[command(flatten)]
+    rights: Rights,
+    /// The new folder for its files (default: coterie-NAME)
+    #[arg(long, value_name = "DIR", value_parser = absolute_path())]
+    output: Option<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+struct Rights {
+    /// It may read and write these keys and channels, such as 'shop:*'; may be repeated, like all that follow
+    #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
+    keys: Vec<String>,
+    /// It may read these keys
+    #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
+    read_keys: Vec<String>,
+    /// It may use this area, such as containers or ledger-read
+    #[arg(long, value_name = "AREA", value_delimiter = ',', value_parser = parse_area)]
+    allow: Vec<String>,
+    /// It may give these secrets to containers
+    #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
+    secrets: Vec<String>,
+    /// A further rule, as in ACL SETUSER, such as -del
+    #[arg(long, value_name = "RULE", value_parser = parse_rule)]
+    rule: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Action {
+    List,
+    Add,
+    Set,
+    Renew,
+    Remove,
+}
+
+/// It becomes part of a path, and of a URL.
+fn parse_user(text: &str) -> Result<String, &'static str> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+    let is_name =
+        text.starts_with(|it: char| it.is_ascii_alphanumeric()) && text.chars().all(is_plain);
+    is_name
+        .then(|| text.into())
+        .ok_or("expected letters and digits, and '-', '_' or '.' after the first")
+}
+
+fn parse_pattern(text: &str) -> Result<String, acl::RuleError> {
+    acl::Pattern::parse(text).map(|_| text.into()).ok_or(acl::RuleError::Pattern)
+}
+
+fn parse_area(text: &str) -> Result<String, String> {
+    let areas =
+        Vec::from_iter(acl::Categories::known().iter().copied().skip_while(|it| *it != "metrics"));
+    areas
+        .contains(&text)
+        .then(|| text.into())
+        .ok_or_else(|| format!("expected one of {}", areas.join(", ")))
+}
+
+fn parse_rule(text: &str) -> Result<String, &'static str> {
+    let is_word = !text.is_empty() && !text.contains(char::is_whitespace);
+    is_word.then(|| text.into()).ok_or("expected one rule; repeat the option for more")
+}
+
+impl Rights {
+    fn to_rules(&self) -> String {
+        let mut rules = vec!["resetkeys resetchannels resetsecrets -@all".to_owned()];
+        let patterns = || self.keys.iter().chain(&self.read_keys);
+        if patterns().next().is_some() {
+            // Notifications and listings only name keys that the user may read.
+            rules.push("+@all -@dangerous +keys +info &__key*".into());
+        }
+        rules.extend(self.keys.iter().map(|it| format!("~{it} &{it}")));
+        rules.extend(self.read_keys.iter().map(|it| format!("%R~{it}")));
+        rules.extend(self.secrets.iter().map(|it| format!("secret={it}")));
+        // Every command of this program begins by looking for the leader.
+        rules.extend(self.allow.iter().any(|it| it != "metrics").then(|| "+@members-read".into()));
+        rules.extend(self.allow.iter().map(|it| format!("+@{it}")));
+        [rules, self.rule.clone()].concat().join(" ")
+    }
+}
+
+fn body(rules: &str) -> Vec<u8> {
+    json!({ "rules": rules }).to_string().into()
+}
+
+impl Request {
+    pub(super) fn run(&self, folder: &Folder) -> anyhow::Result<()> {
+        let action = self.action.unwrap_or(Action::List);
+        let name = subject(self.subject.as_deref(), action == Action::List)?;
+        self.check(action)?;
+        let output =
+            absolute(&self.output.clone().unwrap_or_else(|| format!("coterie-{name}").into()))?;
+        let (cluster, path) = (Cluster::connect(folder)?, format!("/v1/users/{name}"));
+        if matches!(action, Action::Set | Action::Renew) {
+            cluster.get(&path)?;
+        }
+        let (report, text) = match action {
+            Action::List => {
+                let users = cluster.get("/v1/users")?;
+                let text =
+                    table(&users, &["name", "is_enabled", "passwords", "certificates", "rules"]);
+                (users, text)
+            }
+            Action::Add | Action::Renew => self.enrol(&cluster, name, output)?,
+            Action::Set => (
+                cluster.change("POST", &path, &body(&self.rights.to_rules()))?,
+                format!("changed the rights of user '{name}'"),
+            ),
+            Action::Remove => {
+                (cluster.change("DELETE", &path, &[])?, format!("removed user '{name}'"))
+            }
+        };
+        print(self.is_json, &report, &text)
+    }
+
+    fn check(&self, action: Action) -> anyhow::Result<()> {
+        let problem =
+            match (matches!(action, Action::Add | Action::Set), self.rights != Rights::default()) {
+                (true, false) => {
+                    "say what the user may do, with --keys, --read-keys, --allow or --rule"
+                }
+                (false, true) => "only 'add' and 'set' take rights",
+                _ if self.output.is_some() && !matches!(action, Action::Add | Action::Renew) => {
+                    "only 'add' and 'renew' write files"
+                }
+                _ => "",
+            };
+        ensure!(problem.is_empty(), UsageError(problem.into()));
+        Ok(())
+    }
+
+    /// The files come first, and stay unless the cluster has refused, so that no user is ever without them.
+    fn enrol(
+        &self,
+        cluster: &Cluster,
+        name: &str,
+        output: PathBuf,
+    ) -> anyhow::Result<(Value, String)> {
+        let (credentials, path) =
+            (Credentials::write(cluster, name, output)?, format!("/v1/users/{name}"));
+        let (answer, verb) = match self.action {
+            Some(Action::Add) => {
+                let rules = format!("on {} {}", credentials.rules, self.rights.to_rules());
+                (cluster.send(("PUT", &path), &[("if-none-match", "*")], &body(&rules))?, "created")
+            }
+            _ => {
+                // The user admin keeps the cluster's token.
+                let rules = format!(
+                    "resetpass {}{}",
+                    credentials.rules,
+                    if name == acl::ADMIN { " token" } else { "" }
+                );
+                (cluster.send(("POST", &path), &[], &body(&rules))?, "renewed")
+            }
+        };
+        if !matches!(answer, Answer::Document(_)) {
+            credentials.delete();
+        }
+        let mut report = containers::document(answer)?;
+        (report["name"], report["folder"]) =
+            (name.into(), credentials.folder.to_string_lossy().into());
+        let mut text = format!("{verb} user '{name}'\n\n{}", credentials.advice());
+        if cluster.get("/v1/security")?["is_locked"] == false {
+            text += &format!(
+                "\nClients without a user still have full access; '{}' changes that.",
+                script::on_this_cluster("secure")
+            );
+        }
+        Ok((report, text))
+    }
+}

@@ -1,0 +1,96 @@
+//! The folder with all that a client needs.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use crypto::Digest;
+use launcher::cluster::{keys, status, trust};
+use launcher::{file, script};
+use tls::{Certificate, Key};
+
+use crate::security::Cluster;
+
+const FILES: [&str; 5] = ["token", "ca.pem", "cert.pem", "key.pem", "env"];
+
+/// A new password and a new certificate.
+pub(super) struct Credentials {
+    pub(super) folder: PathBuf,
+    /// The rules that make nodes accept them.
+    pub(super) rules: String,
+    redis: SocketAddr,
+}
+
+impl Credentials {
+    pub(super) fn write(
+        cluster: &Cluster,
+        user: &str,
+        folder: PathBuf,
+    ) -> anyhow::Result<Credentials> {
+        ensure!(
+            fs::read_dir(&folder).map_or(!folder.exists(), |mut it| it.next().is_none()),
+            "{} exists, and is never overwritten; name another folder with --output",
+            folder.display()
+        );
+        let (password, key) =
+            (hex::encode(keys::new_secret()?), Key::of_secret(keys::new_secret()?));
+        let (certificate, description) = (Certificate::of_user(&key), &cluster.description);
+        let node = status::of(description)
+            .iter()
+            .find(|it| it.raft.is_some())
+            .context("no node answers")?
+            .node;
+        let (redis, http) = (description.resp(node), description.http(node));
+        let path = |name: &str| script::escaped(&folder.join(name).to_string_lossy());
+        let variables = [
+            ("COTERIE_USER", user.into()),
+            ("COTERIE_TOKEN", password.clone()),
+            ("COTERIE_URL", format!("https://{http}")),
+            ("COTERIE_CA", path("ca.pem")),
+            ("COTERIE_CERT", path("cert.pem")),
+            ("COTERIE_CERT_KEY", path("key.pem")),
+            ("REDISCLI_AUTH", password.clone()),
+            ("REDIS_URL", format!("rediss://{user}:{password}@{redis}")),
+        ];
+        let env = variables.map(|(name, value)| format!("export {name}={value}\n")).concat();
+        let contents = [
+            format!("{password}\n"),
+            trust::to_pem(&cluster.anchors),
+            certificate.to_pem(),
+            key.to_pem(),
+            env,
+        ];
+        let rules =
+            format!("#{} cert={}", Digest::of(password.as_bytes()), certificate.fingerprint());
+        let this = Credentials { folder, rules, redis };
+        let write = |(name, content): (&str, String)| {
+            file::replace(&this.folder.join(name), content.as_bytes(), file::PRIVATE)
+        };
+        let written = file::create_private_folder(&this.folder)
+            .and_then(|()| FILES.into_iter().zip(contents).try_for_each(write));
+        written
+            .inspect_err(|_| this.delete())
+            .with_context(|| format!("{}", this.folder.display()))?;
+        Ok(this)
+    }
+
+    pub(super) fn delete(&self) {
+        // Some may not exist.
+        FILES.iter().for_each(|name| drop(fs::remove_file(self.folder.join(name))));
+        let _ = fs::remove_dir(&self.folder);
+    }
+
+    /// How to use them.
+    pub(super) fn advice(&self) -> String {
+        let (env, redis) =
+            (script::escaped(&self.folder.join("env").to_string_lossy()), self.redis);
+        format!(
+            "Try: . {env}\n     \
+             redis-cli -h {} -p {} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami\n     \
+             curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \"$COTERIE_URL/v1/kv\"\n",
+            redis.ip(),
+            redis.port()
+        )
+    }
+}

@@ -1,0 +1,157 @@
+//! TLS on blocking connections to nodes, and for the HTTP client.
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use crypto::Random;
+use tls::{Certificate, Client, Expected, Session};
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
+    TransportAdapter,
+};
+
+use crate::clock;
+use crate::cluster::{keys, trust};
+
+/// A connection to a node. Reading returns 0 at its end.
+#[derive(Debug)]
+pub struct Encrypted<S> {
+    /// The connection below.
+    pub stream: S,
+    session: Session,
+    /// What the session has not taken yet.
+    input: Vec<u8>,
+}
+
+impl<S: Read + Write> Encrypted<S> {
+    /// Shakes hands with any node that one of the authorities vouches for.
+    ///
+    /// # Errors
+    /// If that fails; then the error may contain a [`tls::Error`].
+    pub fn connect(stream: S, anchors: Vec<Certificate>) -> io::Result<Encrypted<S>> {
+        let client = Client { anchors, identity: None, protocols: &[] };
+        let server = Expected { host: security::NODE_HOST.into(), uri: None };
+        let session =
+            client.connect(server, clock::since_1970().as_secs(), Random::new(keys::new_secret()?));
+        let mut this =
+            Encrypted { stream, session: session.map_err(io::Error::other)?, input: Vec::new() };
+        while !this.digest().map(|()| !this.session.is_handshaking())? {
+            this.receive()?.then_some(()).ok_or(ErrorKind::UnexpectedEof)?;
+        }
+        Ok(this)
+    }
+
+    /// Handles what has arrived, until there is data to read.
+    fn digest(&mut self) -> io::Result<()> {
+        loop {
+            let taken = self.session.receive(&self.input);
+            self.input.drain(..taken);
+            if self.session.can_advance() {
+                self.session.advance().map_err(io::Error::other)?;
+            } else if taken == 0 {
+                return self.flush();
+            }
+        }
+    }
+
+    /// Waits for more bytes. Returns `false` at the end.
+    fn receive(&mut self) -> io::Result<bool> {
+        let mut bytes = [0; 1 << 14];
+        let count = self.stream.read(&mut bytes)?;
+        self.input.extend(&bytes[..count]);
+        Ok(count > 0)
+    }
+
+    /// Whether reading would return without anything from the connection below.
+    ///
+    /// # Errors
+    /// If the connection has failed.
+    pub fn is_readable(&mut self) -> io::Result<bool> {
+        self.digest().map(|()| !self.session.plain().is_empty() || self.session.has_peer_closed())
+    }
+}
+
+impl<S: Read + Write> Read for Encrypted<S> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        while !self.is_readable()? && self.receive()? {}
+        let count = self.session.plain().read(bytes)?;
+        self.session.consume(count);
+        Ok(count)
+    }
+}
+
+impl<S: Read + Write> Write for Encrypted<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.session.send(bytes);
+        self.flush().map(|()| count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.write_all(self.session.output())?;
+        self.session.sent(self.session.output().len());
+        Ok(())
+    }
+}
+
+/// Whether a request has failed because the node's authority is unknown.
+pub(super) fn is_distrust(error: &ureq::Error) -> bool {
+    let ureq::Error::Io(error) = error else { return false };
+    error.get_ref().and_then(|it| it.downcast_ref()).is_some_and(tls::Error::is_distrust)
+}
+
+/// Encrypts new connections if the cluster's authority is known. Nodes take both on one port.
+#[derive(Debug)]
+pub(super) struct WhenTrusted;
+
+impl<In: Transport> Connector<In> for WhenTrusted {
+    type Out = Either<In, Layer>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        below: Option<In>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        let anchors = trust::anchors();
+        let below = match below {
+            Some(below) if !anchors.is_empty() => below,
+            below => return Ok(below.map(Either::A)),
+        };
+        let mut below = TransportAdapter::new(below.boxed(), details.current_time.clone());
+        below.set_timeout(details.timeout);
+        let buffers = LazyBuffers::new(
+            details.config.input_buffer_size(),
+            details.config.output_buffer_size(),
+        );
+        Ok(Some(Either::B(Layer(Encrypted::connect(below, anchors)?, buffers))))
+    }
+}
+
+/// What the HTTP client sees of such a connection.
+pub(super) struct Layer(Encrypted<TransportAdapter>, LazyBuffers);
+
+impl std::fmt::Debug for Layer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TLS")
+    }
+}
+
+impl Transport for Layer {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.1
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
+        self.0.stream.set_timeout(timeout);
+        Ok(self.0.write_all(&self.1.output()[..amount])?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
+        self.0.stream.set_timeout(timeout);
+        let count = self.0.read(self.1.input_append_buf())?;
+        self.1.input_appended(count);
+        Ok(count > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.0.is_readable().is_ok_and(|it| !it) && self.0.stream.get_mut().is_open()
+    }
+}

@@ -1,0 +1,103 @@
+//! Keys that are derived from the cluster's master key, and secrets that are stored under them.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use hmac::{Hmac, KeyInit, Mac};
+use zeroize::Zeroizing;
+
+use crate::{Cipher, Forged, KEY_BYTES, TAG_BYTES};
+
+/// HMAC-SHA-256 (RFC 2104) of the parts, one after the other.
+///
+/// # Panics
+/// Never: a key may have any length.
+pub fn hmac(key: &[u8], parts: &mut dyn Iterator<Item = &[u8]>) -> [u8; KEY_BYTES] {
+    let mut mac = Hmac::<sha2::Sha256>::new_from_slice(key).expect("any length will do");
+    parts.for_each(|part| mac.update(part));
+    mac.finalize().into_bytes().into()
+}
+
+/// The first 32 bytes of HKDF-SHA-256 (RFC 5869).
+pub fn hkdf(secret: &[u8], salt: &[u8], purpose: &str) -> Zeroizing<[u8; KEY_BYTES]> {
+    let key = Zeroizing::new(hmac(salt, &mut [secret].into_iter()));
+    hmac(&*key, &mut [purpose.as_bytes(), &[1]].into_iter()).into()
+}
+
+/// The key under which a cluster stores its secrets. All nodes have it, and none writes it to its disk.
+#[derive(Clone)]
+pub struct SealingKey(pub(crate) Zeroizing<[u8; KEY_BYTES]>);
+
+impl SealingKey {
+    /// What sealing adds to the size.
+    pub const OVERHEAD_BYTES: usize = KEY_BYTES + TAG_BYTES;
+
+    /// A key of these secret bytes.
+    pub fn new(secret: [u8; KEY_BYTES]) -> SealingKey {
+        SealingKey(secret.into())
+    }
+
+    /// A secret for another purpose.
+    pub fn derive(&self, salt: &[u8], purpose: &str) -> [u8; KEY_BYTES] {
+        *hkdf(&*self.0, salt, purpose)
+    }
+
+    /// Encrypts a secret, as `salt:32 text tag:16`. It only opens under the same label.
+    pub fn seal(&self, label: &str, text: &[u8], random: [u8; KEY_BYTES]) -> Vec<u8> {
+        // A machine that repeats its random bytes must not use one key for two texts.
+        let salt =
+            hmac(&self.derive(&random, "coterie salt"), &mut [label.as_bytes(), text].into_iter());
+        let mut sealed = [&salt, text].concat();
+        let tag = self.cipher(&salt).encrypt(0, label.as_bytes(), &mut sealed[KEY_BYTES..]);
+        sealed.extend(tag);
+        sealed
+    }
+
+    /// Decrypts a secret.
+    ///
+    /// # Errors
+    /// If it was sealed with another key or label, or was changed.
+    pub fn open(&self, label: &str, sealed: &[u8]) -> Result<Vec<u8>, Forged> {
+        let (salt, rest) = sealed.split_at_checked(KEY_BYTES).ok_or(Forged)?;
+        let (text, tag) = rest.split_last_chunk().ok_or(Forged)?;
+        let mut text = text.to_vec();
+        self.cipher(salt).decrypt(0, label.as_bytes(), &mut text, tag).map(|()| text)
+    }
+
+    fn cipher(&self, salt: &[u8]) -> Cipher {
+        Cipher::new(&hkdf(&*self.0, salt, "coterie secret"))
+    }
+}
+
+impl fmt::Debug for SealingKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SealingKey")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// RFC 5869, test case 3.
+    #[test]
+    fn keys_are_derived_by_hkdf() {
+        let output = "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879ec3454e5f3c738d2d";
+        assert_eq!(hex::encode(*hkdf(&[0x0b; 22], &[], "")), output);
+    }
+
+    #[test]
+    fn a_secret_opens_only_as_it_was_sealed() {
+        let key = SealingKey::new([1; KEY_BYTES]);
+        let sealed = key.seal("a", b"text", [2; KEY_BYTES]);
+        assert_eq!(key.open("a", &sealed).unwrap(), b"text");
+        assert_eq!(key.open("b", &sealed), Err(Forged));
+        assert_eq!(SealingKey::new([3; KEY_BYTES]).open("a", &sealed), Err(Forged));
+        assert_ne!(key.seal("a", b"next", [2; KEY_BYTES])[..KEY_BYTES], sealed[..KEY_BYTES]);
+        for at in 0..sealed.len() {
+            let mut changed = sealed.clone();
+            changed[at] ^= 1;
+            assert!(key.open("a", &changed).is_err() && key.open("a", &sealed[..at]).is_err());
+        }
+    }
+}

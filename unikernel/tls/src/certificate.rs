@@ -1,0 +1,129 @@
+//! Reads certificates.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::Ipv4Addr;
+use core::ops::RangeInclusive;
+use core::time::Duration;
+
+use base::codec::record;
+use base64ct::{Base64, Encoding};
+use crypto::Digest;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode, SliceReader};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use webpki::{EndEntityCert, KeyUsage};
+
+use crate::provider::SIGNATURES;
+use crate::{Invalid, Key};
+
+/// An X.509 certificate in DER.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Certificate(pub Vec<u8>);
+
+record!(Certificate(bytes));
+
+/// What a certificate is for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Name {
+    /// A host name, perhaps beginning with `*.`.
+    Host(String),
+    /// An address.
+    Address(Ipv4Addr),
+    /// A URI, such as a SPIFFE ID.
+    Uri(String),
+}
+
+impl Certificate {
+    /// Reads all certificates in PEM, and ignores everything else.
+    ///
+    /// # Errors
+    /// If there is none, or one is malformed.
+    pub fn parse_all(pem: &[u8]) -> Result<Vec<Certificate>, Invalid> {
+        let mut all = Vec::new();
+        for der in CertificateDer::pem_slice_iter(pem) {
+            let certificate = Certificate(der.map_err(|_| Invalid::Certificate)?.to_vec());
+            certificate.validity().ok_or(Invalid::Certificate)?;
+            all.push(certificate);
+        }
+        if all.is_empty() { Err(Invalid::Certificate) } else { Ok(all) }
+    }
+
+    /// The certificate in PEM.
+    pub fn to_pem(&self) -> String {
+        to_pem("CERTIFICATE", &self.0)
+    }
+
+    /// Its SHA-256 hash.
+    pub fn fingerprint(&self) -> Digest {
+        Digest::of(&self.0)
+    }
+
+    /// When it is valid, in seconds since 1970; `None` if it is malformed.
+    pub fn validity(&self) -> Option<RangeInclusive<u64>> {
+        let seconds = |time: AnyRef<'_>| {
+            let short = time.decode_as::<UtcTime>().map(|it| it.to_unix_duration());
+            let any = short
+                .or_else(|_| time.decode_as::<GeneralizedTime>().map(|it| it.to_unix_duration()));
+            any.ok().map(|since| since.as_secs())
+        };
+        let signed = element(AnyRef::from_der(&self.0).ok()?, 0)?;
+        // It follows the version, the serial number, the algorithm and the issuer.
+        let validity = element(signed, 4)?;
+        Some(seconds(element(validity, 0)?)?..=seconds(element(validity, 1)?)?)
+    }
+
+    /// Its host names and URIs.
+    pub fn names(&self) -> Vec<Name> {
+        let der = self.der();
+        let Ok(parsed) = EndEntityCert::try_from(&der) else { return Vec::new() };
+        let hosts = parsed.valid_dns_names().map(|it| Name::Host(it.to_ascii_lowercase()));
+        hosts.chain(parsed.valid_uri_names().map(|it| Name::Uri(it.into()))).collect()
+    }
+
+    /// Whether it is for this key.
+    pub fn has_key(&self, key: &Key) -> bool {
+        let der = self.der();
+        EndEntityCert::try_from(&der)
+            .is_ok_and(|it| it.subject_public_key_info().ends_with(&key.public()))
+    }
+
+    /// Whether `chain` leads from a client's certificate to one of the `anchors`, at this time in seconds
+    /// since 1970.
+    pub fn is_trusted(chain: &[Certificate], anchors: &[Certificate], unix_seconds: u64) -> bool {
+        let chain = Vec::from_iter(chain.iter().map(Certificate::der));
+        chain.split_first().is_some_and(|(first, rest)| {
+            verify((first, rest), anchors, KeyUsage::client_auth(), unix_seconds).is_ok()
+        })
+    }
+
+    pub(crate) fn der(&self) -> CertificateDer<'_> {
+        self.0[..].into()
+    }
+}
+
+pub(crate) fn verify(
+    (first, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    anchors: &[Certificate],
+    usage: KeyUsage,
+    unix_seconds: u64,
+) -> Result<(), webpki::Error> {
+    let anchors = Vec::from_iter(anchors.iter().map(Certificate::der));
+    let anchors = Vec::from_iter(anchors.iter().flat_map(webpki::anchor_from_trusted_cert));
+    let time = UnixTime::since_unix_epoch(Duration::from_secs(unix_seconds));
+    let first = EndEntityCert::try_from(first)?;
+    first.verify_for_usage(SIGNATURES.all, &anchors, rest, time, usage, None, None).map(drop)
+}
+
+/// An element of a sequence.
+fn element(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
+    let mut reader = SliceReader::new(sequence.value()).ok()?;
+    core::iter::from_fn(|| AnyRef::decode(&mut reader).ok()).nth(index)
+}
+
+pub(crate) fn to_pem(label: &str, der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|line| Base64::encode_string(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}

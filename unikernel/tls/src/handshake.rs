@@ -1,0 +1,150 @@
+//! Drives rustls through a handshake, and takes the keys from it afterwards.
+//!
+//! A connection of rustls takes 2 to 3 KB. Its interface for kernels leaves only the keys and their schedule.
+
+use alloc::vec::Vec;
+
+use crypto::Random;
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::kernel::KernelConnection;
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
+use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
+use rustls::{AlertDescription, CommonState, Error};
+
+use crate::Certificate;
+use crate::provider::with_random;
+use crate::records::Protection;
+use crate::session::Buffers;
+
+/// A connection in its handshake.
+#[expect(clippy::large_enum_variant, reason = "it is in a box, and exists only briefly")]
+pub(crate) enum Side {
+    Server(UnbufferedServerConnection),
+    Client(UnbufferedClientConnection),
+}
+
+/// What derives the next keys.
+enum Schedule {
+    Server(KernelConnection<ServerConnectionData>),
+    Client(KernelConnection<ClientConnectionData>),
+}
+
+/// The keys of an established connection.
+pub(crate) struct Keys {
+    pub(crate) sending: Protection,
+    pub(crate) receiving: Protection,
+    schedule: Schedule,
+}
+
+impl Side {
+    fn state(&self) -> &CommonState {
+        match self {
+            Side::Server(connection) => connection,
+            Side::Client(connection) => connection,
+        }
+    }
+
+    /// Processes all whole records. Returns whether the handshake is over.
+    pub(crate) fn advance(
+        &mut self,
+        buffers: &mut Buffers,
+        random: &mut Random,
+    ) -> Result<bool, Error> {
+        let mut step = |side: &mut Side| {
+            let Buffers { input, plain, output } = buffers;
+            let (discard, result) = match side {
+                Side::Server(it) => follow(it.process_tls_records(input), plain, output),
+                Side::Client(it) => follow(it.process_tls_records(input), plain, output),
+            };
+            input.drain(..discard);
+            result
+        };
+        with_random(random, || {
+            loop {
+                match step(self) {
+                    Ok(true) => {}
+                    Ok(false) => return Ok(!self.state().is_handshaking()),
+                    Err(error) => {
+                        // The alert, which may follow other messages.
+                        while self.state().wants_write() && step(self) == Ok(true) {}
+                        return Err(error);
+                    }
+                }
+            }
+        })
+    }
+
+    pub(crate) fn peer(&self) -> Vec<Certificate> {
+        let chain = self.state().peer_certificates().unwrap_or_default();
+        chain.iter().map(|it| Certificate(it.to_vec())).collect()
+    }
+
+    pub(crate) fn into_keys(self) -> Result<Keys, Error> {
+        let (secrets, schedule) = match self {
+            Side::Server(it) => it
+                .dangerous_into_kernel_connection()
+                .map(|(secrets, rest)| (secrets, Schedule::Server(rest))),
+            Side::Client(it) => it
+                .dangerous_into_kernel_connection()
+                .map(|(secrets, rest)| (secrets, Schedule::Client(rest))),
+        }?;
+        Ok(Keys {
+            sending: Protection::of(secrets.tx),
+            receiving: Protection::of(secrets.rx),
+            schedule,
+        })
+    }
+}
+
+/// Does what rustls asks for. Returns how much input it is done with, and whether it has more to do.
+fn follow<Data>(
+    UnbufferedStatus { discard, state }: UnbufferedStatus<'_, '_, Data>,
+    plain: &mut Vec<u8>,
+    output: &mut Vec<u8>,
+) -> (usize, Result<bool, Error>) {
+    let goes_on = state.and_then(|state| match state {
+        ConnectionState::EncodeTlsData(mut data) => {
+            if let Err(EncodeError::InsufficientSize(needed)) = data.encode(&mut []) {
+                let start = output.len();
+                output.resize(start + needed.required_size, 0);
+                data.encode(&mut output[start..]).map_err(|_| Error::EncryptError)?;
+            }
+            Ok(true)
+        }
+        ConnectionState::TransmitTlsData(data) => {
+            data.done();
+            Ok(true)
+        }
+        ConnectionState::ReadTraffic(mut traffic) => {
+            while let Some(record) = traffic.next_record() {
+                plain.extend_from_slice(record?.payload);
+            }
+            Ok(true)
+        }
+        ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) => Ok(false),
+        _ => Err(Error::AlertReceived(AlertDescription::CloseNotify)),
+    });
+    (discard, goes_on)
+}
+
+impl Keys {
+    pub(crate) fn is_client(&self) -> bool {
+        matches!(self.schedule, Schedule::Client(_))
+    }
+
+    pub(crate) fn update_sending(&mut self) -> Result<(), Error> {
+        self.sending = Protection::of(match &mut self.schedule {
+            Schedule::Server(it) => it.update_tx_secret(),
+            Schedule::Client(it) => it.update_tx_secret(),
+        }?);
+        Ok(())
+    }
+
+    pub(crate) fn update_receiving(&mut self) -> Result<(), Error> {
+        self.receiving = Protection::of(match &mut self.schedule {
+            Schedule::Server(it) => it.update_rx_secret(),
+            Schedule::Client(it) => it.update_rx_secret(),
+        }?);
+        Ok(())
+    }
+}

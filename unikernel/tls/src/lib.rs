@@ -1,0 +1,59 @@
+//! TLS 1.3 without I/O, and the certificates for it.
+//!
+//! This is the only crate that knows rustls, which does the handshakes. Certificates have P-256 keys, because
+//! browsers refuse Ed25519 and RSA would block a node. There is no resumption and no early data.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod certificate;
+mod handshake;
+mod issuing;
+mod key;
+mod provider;
+mod records;
+mod roles;
+mod session;
+#[cfg(test)]
+mod tests;
+
+pub use certificate::{Certificate, Name};
+pub use issuing::Authority;
+pub use key::Key;
+pub use roles::{Client, Expected, Identity, Server};
+pub use session::Session;
+
+/// The first byte that a client sends. No request in RESP or HTTP begins with it.
+pub const FIRST_BYTE: u8 = 22;
+/// What a record adds to its content, in bytes.
+pub const RECORD_OVERHEAD_BYTES: usize = 22;
+
+/// Why a connection has failed.
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[error("TLS: {0}")]
+pub struct Error(rustls::Error);
+
+impl Error {
+    /// Whether this side does not trust the peer's certificate.
+    pub fn is_distrust(&self) -> bool {
+        matches!(self.0, rustls::Error::InvalidCertificate(_))
+    }
+}
+
+/// What is wrong with a certificate or a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Invalid {
+    /// There is no certificate, or a malformed one.
+    #[error("expected certificates in PEM, of X.509 version 3")]
+    Certificate,
+    /// There is no key, or one of another kind.
+    #[error(
+        "expected an unencrypted P-256 key in PEM; \
+         'openssl ecparam -genkey -name prime256v1' makes one, and certbot does by default"
+    )]
+    Key,
+    /// The key is not that of the certificate.
+    #[error("the key does not belong to the first certificate")]
+    Mismatch,
+}

@@ -1,0 +1,250 @@
+//! The algorithms that rustls uses. Its own providers need an operating system.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crypto::{DIGEST_BYTES, Digest, Hasher, KEY_BYTES, Random};
+use p256::ecdsa::signature::Verifier;
+use p256::ecdsa::{Signature, VerifyingKey};
+use rustls::crypto::tls13::HkdfUsingHmac;
+use rustls::crypto::{
+    ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyProvider,
+    SecureRandom, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms, hash, hmac,
+};
+use rustls::pki_types::{
+    AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, UnixTime,
+    alg_id,
+};
+use rustls::time_provider::TimeProvider;
+use rustls::{
+    CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
+    Tls13CipherSuite, sign,
+};
+use spin::Mutex;
+
+use crate::Key;
+use crate::records::Algorithm;
+
+/// rustls wants one static generator, while each node of a simulation must have its own. So a handshake lends
+/// its generator for the time of a call.
+static LENT: Mutex<Option<Random>> = Mutex::new(None);
+static LENDER: Mutex<()> = Mutex::new(());
+
+/// Runs a step of a handshake.
+pub(crate) fn with_random<T>(random: &mut Random, step: impl FnOnce() -> T) -> T {
+    let _turn = LENDER.lock();
+    *LENT.lock() = Some(random.fork());
+    let result = step();
+    *LENT.lock() = None;
+    result
+}
+
+fn draw() -> Result<[u8; KEY_BYTES], GetRandomFailed> {
+    LENT.lock().as_mut().map(Random::bytes).ok_or(GetRandomFailed)
+}
+
+/// ChaCha20 comes first: without AES instructions it is three times as fast. RFC 8446 requires AES-128-GCM
+/// and P-256.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    static SUITES: [Tls13CipherSuite; 2] = [
+        suite(CipherSuite::TLS13_CHACHA20_POLY1305_SHA256, &Algorithm::ChaCha),
+        suite(CipherSuite::TLS13_AES_128_GCM_SHA256, &Algorithm::Aes),
+    ];
+    Arc::new(CryptoProvider {
+        cipher_suites: SUITES.iter().map(SupportedCipherSuite::Tls13).collect(),
+        kx_groups: Vec::from([&Group::X25519 as &dyn SupportedKxGroup, &Group::P256]),
+        signature_verification_algorithms: SIGNATURES,
+        secure_random: &Surroundings,
+        key_provider: &Surroundings,
+    })
+}
+
+const fn suite(suite: CipherSuite, aead_alg: &'static Algorithm) -> Tls13CipherSuite {
+    let common =
+        CipherSuiteCommon { suite, hash_provider: &Sha256, confidentiality_limit: 1 << 24 };
+    Tls13CipherSuite { common, hkdf_provider: &HkdfUsingHmac(&Sha256), aead_alg, quic: None }
+}
+
+/// What rustls would ask an operating system for.
+#[derive(Debug)]
+pub(crate) struct Surroundings;
+
+impl SecureRandom for Surroundings {
+    fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
+        let mut parts = bytes.chunks_mut(KEY_BYTES);
+        parts.try_for_each(|part| draw().map(|drawn| part.copy_from_slice(&drawn[..part.len()])))
+    }
+}
+
+impl KeyProvider for Surroundings {
+    fn load_private_key(
+        &self,
+        _: PrivateKeyDer<'static>,
+    ) -> Result<Arc<dyn sign::SigningKey>, Error> {
+        Err(Error::General("keys are passed as they are".into()))
+    }
+}
+
+/// Nothing is resumed, and those who check certificates are told the date.
+impl TimeProvider for Surroundings {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(core::time::Duration::ZERO))
+    }
+}
+
+struct Sha256;
+struct Hashing(Hasher);
+struct MacKey(Vec<u8>);
+
+impl hash::Hash for Sha256 {
+    fn start(&self) -> Box<dyn hash::Context> {
+        Box::new(Hashing(Hasher::new()))
+    }
+
+    fn hash(&self, data: &[u8]) -> hash::Output {
+        hash::Output::new(&Digest::of(data).0)
+    }
+
+    fn output_len(&self) -> usize {
+        DIGEST_BYTES
+    }
+
+    fn algorithm(&self) -> hash::HashAlgorithm {
+        hash::HashAlgorithm::SHA256
+    }
+}
+
+impl hash::Context for Hashing {
+    fn fork_finish(&self) -> hash::Output {
+        hash::Output::new(&self.0.clone().finish().0)
+    }
+
+    fn fork(&self) -> Box<dyn hash::Context> {
+        Box::new(Hashing(self.0.clone()))
+    }
+
+    fn finish(self: Box<Self>) -> hash::Output {
+        self.fork_finish()
+    }
+
+    fn update(&mut self, data: &[u8]) {
+        self.0.update(data);
+    }
+}
+
+impl hmac::Hmac for Sha256 {
+    fn with_key(&self, key: &[u8]) -> Box<dyn hmac::Key> {
+        Box::new(MacKey(key.into()))
+    }
+
+    fn hash_output_len(&self) -> usize {
+        DIGEST_BYTES
+    }
+}
+
+impl hmac::Key for MacKey {
+    fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> hmac::Tag {
+        let mut parts = [first].into_iter().chain(middle.iter().copied()).chain([last]);
+        hmac::Tag::new(&crypto::hmac(&self.0, &mut parts))
+    }
+
+    fn tag_len(&self) -> usize {
+        DIGEST_BYTES
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Group {
+    X25519,
+    P256,
+}
+
+struct Exchange {
+    group: Group,
+    secret: [u8; KEY_BYTES],
+    public: Vec<u8>,
+}
+
+impl SupportedKxGroup for Group {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        let secret = draw()?;
+        let (secret, public) = match self {
+            Group::X25519 => (secret, crypto::public_key(secret).into()),
+            Group::P256 => {
+                let key = Key::of_secret(secret);
+                (key.secret(), key.public())
+            }
+        };
+        Ok(Box::new(Exchange { group: *self, secret, public }))
+    }
+
+    fn ffdhe_group(&self) -> Option<rustls::ffdhe_groups::FfdheGroup<'static>> {
+        None
+    }
+
+    fn name(&self) -> NamedGroup {
+        match self {
+            Group::X25519 => NamedGroup::X25519,
+            Group::P256 => NamedGroup::secp256r1,
+        }
+    }
+}
+
+impl ActiveKeyExchange for Exchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        let with_p256 = || {
+            let own = p256::SecretKey::from_bytes(&self.secret.into()).ok()?;
+            let peer = p256::PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer[0] == 4)?;
+            let shared = p256::ecdh::diffie_hellman(own.to_nonzero_scalar(), peer.as_affine());
+            Some((*shared.raw_secret_bytes()).into())
+        };
+        let shared = match self.group {
+            Group::X25519 => crypto::shared_secret(self.secret, peer),
+            Group::P256 => with_p256(),
+        };
+        Ok(shared.ok_or(PeerMisbehaved::InvalidKeyShare)?[..].into())
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        &self.public
+    }
+
+    fn ffdhe_group(&self) -> Option<rustls::ffdhe_groups::FfdheGroup<'static>> {
+        None
+    }
+
+    fn group(&self) -> NamedGroup {
+        self.group.name()
+    }
+}
+
+pub(crate) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
+    all: &[&Ecdsa],
+    mapping: &[(SignatureScheme::ECDSA_NISTP256_SHA256, &[&Ecdsa])],
+};
+
+#[derive(Debug)]
+struct Ecdsa;
+
+impl SignatureVerificationAlgorithm for Ecdsa {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        let verify = || {
+            VerifyingKey::from_sec1_bytes(key)?.verify(message, &Signature::from_der(signature)?)
+        };
+        verify().map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ECDSA_P256
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ECDSA_SHA256
+    }
+}

@@ -1,0 +1,297 @@
+//! A connection: the peer's bytes in, and its data out; own data in, and bytes for the peer out.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::fmt;
+
+use crypto::{Digest, Random};
+use rustls::{AlertDescription, ContentType, InvalidMessage, PeerMisbehaved};
+
+use crate::handshake::{Keys, Side};
+use crate::records::HEADER_BYTES;
+use crate::{Certificate, Error};
+
+const CONTENT_MAX_BYTES: usize = 16 * 1024;
+/// The longest record, which must be whole before any of it can be used.
+const INPUT_MAX_BYTES: usize = HEADER_BYTES + CONTENT_MAX_BYTES + 256;
+/// What rustls allocates beside the connection itself during a handshake, and after it.
+const HANDSHAKE_BYTES: usize = 3 * 1024;
+const SCHEDULE_BYTES: usize = 512;
+/// AES-GCM is safe for twice as many full records (RFC 8446, section 5.5).
+const RECORDS_PER_KEY: u64 = if cfg!(test) { 5 } else { 1 << 23 };
+
+const CLOSE_NOTIFY: [u8; 2] = [1, 0];
+const NEW_SESSION_TICKET: u8 = 4;
+const KEY_UPDATE: u8 = 24;
+
+/// Each is allocated only while it has bytes.
+#[derive(Default)]
+pub(crate) struct Buffers {
+    pub(crate) input: Vec<u8>,
+    pub(crate) plain: Vec<u8>,
+    pub(crate) output: Vec<u8>,
+}
+
+enum Phase {
+    Handshake(Box<(Side, Random)>),
+    Established(Box<Keys>),
+    Failed,
+}
+
+/// One side of a connection.
+pub struct Session {
+    phase: Phase,
+    buffers: Buffers,
+    /// So much of the input are whole records, which the handshake has seen.
+    seen: usize,
+    /// So much of the plain text was consumed.
+    consumed: usize,
+    peer: Vec<Certificate>,
+    fingerprint: Option<Digest>,
+    /// Whether a client has yet to send its first message.
+    must_begin: bool,
+    /// Whether the peer has asked for new keys. Many such requests get one answer.
+    owes_update: bool,
+    has_peer_closed: bool,
+    has_closed: bool,
+}
+
+impl Session {
+    pub(crate) fn new(side: Side, random: Random) -> Session {
+        Session {
+            must_begin: matches!(side, Side::Client(_)),
+            phase: Phase::Handshake(Box::new((side, random))),
+            buffers: Buffers::default(),
+            seen: 0,
+            consumed: 0,
+            peer: Vec::new(),
+            fingerprint: None,
+            owes_update: false,
+            has_peer_closed: false,
+            has_closed: false,
+        }
+    }
+
+    /// Whether the handshake is not over. Then [`Session::advance`] may take milliseconds.
+    #[inline]
+    pub fn is_handshaking(&self) -> bool {
+        matches!(self.phase, Phase::Handshake(_))
+    }
+
+    /// Takes bytes from the peer, and returns how many. It takes none while there is data to read.
+    pub fn receive(&mut self, bytes: &[u8]) -> usize {
+        let Buffers { input, plain, .. } = &mut self.buffers;
+        if self.has_peer_closed || matches!(self.phase, Phase::Failed) {
+            return bytes.len();
+        }
+        let count =
+            if plain.is_empty() { bytes.len().min(INPUT_MAX_BYTES - input.len()) } else { 0 };
+        input.reserve_exact(count);
+        input.extend_from_slice(&bytes[..count]);
+        count
+    }
+
+    /// Whether [`Session::advance`] has something to do.
+    #[inline]
+    pub fn can_advance(&self) -> bool {
+        let input = &self.buffers.input;
+        self.must_begin
+            || record_bytes(&input[self.seen..]).is_some()
+            || input.len() == INPUT_MAX_BYTES
+    }
+
+    /// Whether it has a part of a record.
+    pub fn has_input(&self) -> bool {
+        !self.buffers.input.is_empty()
+    }
+
+    /// Processes the whole records that it has received.
+    ///
+    /// # Errors
+    /// If the connection has failed. Its output may still have the alert that says why.
+    pub fn advance(&mut self) -> Result<(), Error> {
+        self.must_begin = false;
+        let result = match self.is_handshaking() {
+            true => self.advance_handshake(),
+            false => self.decrypt(),
+        };
+        let is_stuck = self.buffers.input.len() == INPUT_MAX_BYTES;
+        let result =
+            result.and(if is_stuck { Err(rustls::Error::PeerSentOversizedRecord) } else { Ok(()) });
+        if result.is_err() || self.has_peer_closed || self.buffers.input.is_empty() {
+            (self.buffers.input, self.seen) = (Vec::new(), 0);
+        }
+        if result.is_err() {
+            self.phase = Phase::Failed;
+        }
+        result.map_err(Error)
+    }
+
+    fn advance_handshake(&mut self) -> Result<(), rustls::Error> {
+        let Phase::Handshake(mut handshake) = core::mem::replace(&mut self.phase, Phase::Failed)
+        else {
+            return Ok(());
+        };
+        // What follows the handshake is kept from rustls, which might be left with half of a message.
+        loop {
+            let (side, random) = &mut *handshake;
+            let next = record_bytes(&self.buffers.input[self.seen..]);
+            let later = self.buffers.input.split_off(self.seen + next.unwrap_or(0));
+            let is_over = side.advance(&mut self.buffers, random)?;
+            self.seen = self.buffers.input.len();
+            self.buffers.input.extend(later);
+            if is_over {
+                break;
+            } else if next.is_none() {
+                self.phase = Phase::Handshake(handshake);
+                return Ok(());
+            }
+        }
+        self.buffers.input.drain(..core::mem::take(&mut self.seen));
+        self.peer = handshake.0.peer();
+        self.fingerprint = self.peer.first().map(Certificate::fingerprint);
+        self.phase = Phase::Established(Box::new(handshake.0.into_keys()?));
+        self.decrypt()
+    }
+
+    fn decrypt(&mut self) -> Result<(), rustls::Error> {
+        let Phase::Established(keys) = &mut self.phase else { return Ok(()) };
+        let (Buffers { input, plain, .. }, mut start) = (&mut self.buffers, 0);
+        while let Some(length) = record_bytes(&input[start..]).filter(|_| !self.has_peer_closed) {
+            let rest = input.len() - start;
+            let message = keys.receiving.open(&mut input[start..start + length])?;
+            match (message.typ, message.payload) {
+                (ContentType::ApplicationData, data) => {
+                    plain.reserve_exact(rest);
+                    plain.extend_from_slice(data);
+                }
+                (ContentType::Handshake, [KEY_UPDATE, 0, 0, 1, asks @ (0 | 1)]) => {
+                    self.owes_update |= *asks == 1;
+                    keys.update_receiving()?;
+                }
+                (ContentType::Handshake, [NEW_SESSION_TICKET, ..]) if keys.is_client() => {}
+                (ContentType::Alert, &[_, description]) => match description.into() {
+                    AlertDescription::CloseNotify => self.has_peer_closed = true,
+                    AlertDescription::UserCanceled => {}
+                    other => return Err(rustls::Error::AlertReceived(other)),
+                },
+                (ContentType::Handshake, _) => {
+                    return Err(PeerMisbehaved::KeyEpochWithPendingFragment.into());
+                }
+                _ => return Err(InvalidMessage::InvalidContentType.into()),
+            }
+            start += length;
+        }
+        if start > 0 {
+            *input = input[start..].into();
+        }
+        if plain.is_empty() {
+            *plain = Vec::new();
+        }
+        Ok(())
+    }
+
+    /// The data that was not consumed yet.
+    #[inline]
+    pub fn plain(&self) -> &[u8] {
+        &self.buffers.plain[self.consumed..]
+    }
+
+    /// Drops the front of [`Session::plain`].
+    pub fn consume(&mut self, count: usize) {
+        self.consumed += count;
+        if self.consumed >= self.buffers.plain.len() {
+            (self.buffers.plain, self.consumed) = (Vec::new(), 0);
+        }
+    }
+
+    /// Encrypts the front of `data` as one record, and returns its length: 0 unless it is established, and
+    /// open.
+    pub fn send(&mut self, data: &[u8]) -> usize {
+        let (Phase::Established(keys), false) = (&mut self.phase, self.has_closed) else {
+            return 0;
+        };
+        let output = &mut self.buffers.output;
+        if core::mem::take(&mut self.owes_update) || keys.sending.sequence >= RECORDS_PER_KEY {
+            keys.sending.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], output);
+            if keys.update_sending().is_err() {
+                self.phase = Phase::Failed;
+                return 0;
+            }
+        }
+        let count = data.len().min(CONTENT_MAX_BYTES);
+        keys.sending.seal(ContentType::ApplicationData, &data[..count], output);
+        count
+    }
+
+    /// Tells the peer that no data follows.
+    pub fn close(&mut self) {
+        if let (Phase::Established(keys), false) = (&mut self.phase, self.has_closed) {
+            keys.sending.seal(ContentType::Alert, &CLOSE_NOTIFY, &mut self.buffers.output);
+        }
+        self.has_closed = true;
+    }
+
+    /// The bytes for the peer.
+    #[inline]
+    pub fn output(&self) -> &[u8] {
+        &self.buffers.output
+    }
+
+    /// Drops the front of [`Session::output`].
+    ///
+    /// # Panics
+    /// If that is shorter.
+    pub fn sent(&mut self, count: usize) {
+        if count > 0 {
+            self.buffers.output = self.buffers.output[count..].into();
+        }
+    }
+
+    /// Whether the peer has said that no data follows.
+    #[inline]
+    pub fn has_peer_closed(&self) -> bool {
+        self.has_peer_closed
+    }
+
+    /// The fingerprint of the certificate whose key the peer has, once the handshake is over.
+    pub fn fingerprint(&self) -> Option<Digest> {
+        self.fingerprint
+    }
+
+    /// Hands out all certificates of the peer, which frees their memory.
+    pub fn take_peer(&mut self) -> Vec<Certificate> {
+        core::mem::take(&mut self.peer)
+    }
+
+    /// Its approximate memory, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let Buffers { input, plain, output } = &self.buffers;
+        let state = match self.phase {
+            Phase::Handshake(_) => size_of::<Side>() + HANDSHAKE_BYTES,
+            Phase::Established(_) => size_of::<Keys>() + SCHEDULE_BYTES,
+            Phase::Failed => 0,
+        };
+        let peer: usize = self.peer.iter().map(|it| it.0.len()).sum();
+        size_of::<Session>()
+            + state
+            + peer
+            + input.capacity()
+            + plain.capacity()
+            + output.capacity()
+    }
+}
+
+/// The size of the first record, if it is whole.
+#[inline]
+fn record_bytes(input: &[u8]) -> Option<usize> {
+    let [_, _, _, high, low] = *input.first_chunk()?;
+    Some(HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])))
+        .filter(|it| *it <= input.len())
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Session")
+    }
+}

@@ -1,0 +1,169 @@
+use crypto::Random;
+
+use super::*;
+
+const NOW: u64 = 1_800_000_000;
+
+fn key(seed: u8) -> Key {
+    Key::of_secret([seed; 32])
+}
+
+fn host(name: &str) -> Name {
+    Name::Host(name.into())
+}
+
+fn identity(authority: &Authority, name: Name, more: &[Certificate]) -> Identity {
+    Identity::new(&[&[authority.issue(&key(9), &[name], &(NOW..=NOW + 9))], more].concat(), key(9))
+}
+
+fn client(trusted: &Authority) -> Client {
+    Client { anchors: vec![trusted.certificate()], identity: None, protocols: &[] }
+}
+
+/// Passes the output on in pieces of this size, and returns the data that arrives.
+fn pass(from: &mut Session, to: &mut Session, piece: usize) -> Result<Vec<u8>, Error> {
+    let mut data = Vec::new();
+    loop {
+        if to.can_advance() {
+            to.advance()?;
+        }
+        data.extend(to.plain());
+        to.consume(to.plain().len());
+        match to.receive(&from.output()[..piece.min(from.output().len())]) {
+            0 => return Ok(data),
+            count => from.sent(count),
+        }
+    }
+}
+
+fn connect(
+    client: &Client,
+    server: &Server,
+    (host, uri): (&str, Option<&str>),
+    now: u64,
+) -> Result<[Session; 2], Error> {
+    let expected = Expected { host: host.into(), uri: uri.map(String::from) };
+    let [mut client, mut server] = [
+        client.connect(expected, now, Random::predictable(1))?,
+        server.accept(Random::predictable(2)),
+    ];
+    for _ in 0..2 {
+        pass(&mut server, &mut client, 7)?;
+        pass(&mut client, &mut server, 7)?;
+    }
+    assert!(!client.is_handshaking() && !server.is_handshaking());
+    Ok([client, server])
+}
+
+fn pair() -> [Session; 2] {
+    let authority = Authority::new(key(1));
+    let server = Server::new(identity(&authority, host("a"), &[]), vec![], &[], &[]);
+    connect(&client(&authority), &server, ("a", None), NOW).unwrap()
+}
+
+#[test]
+fn data_of_any_size_arrives_across_changes_of_keys() {
+    let [mut client, mut server] = pair();
+    let idle = server.memory_bytes();
+    for (length, piece) in [(1, 1), (16_384, 999), (16_385, 99_999), (300_000, 5_000)] {
+        let data = Vec::from_iter((0..length).map(|it| it as u8));
+        let mut sent = 0;
+        while sent < length {
+            sent += client.send(&data[sent..]);
+        }
+        assert_eq!(pass(&mut client, &mut server, piece).unwrap(), data);
+        assert!(server.memory_bytes() == idle && idle < 1_500, "{idle}");
+    }
+    server.send(b"last");
+    server.close();
+    assert_eq!(
+        (server.send(b"more"), pass(&mut server, &mut client, 99).unwrap()),
+        (0, b"last".into())
+    );
+    assert!(client.has_peer_closed() && !server.has_peer_closed());
+}
+
+#[test]
+fn a_record_that_was_changed_or_repeated_ends_the_connection() {
+    for at in [0, 1, 2, 5, 9, 25, 26] {
+        let [mut client, mut server] = pair();
+        client.send(b"data");
+        let mut records = client.output().repeat(2);
+        records[at] ^= u8::from(at < 26);
+        server.receive(&records);
+        assert!(server.advance().is_err() && server.send(b"reply") == 0, "{at}");
+        assert_eq!(server.plain().is_empty(), at < 26);
+    }
+    let [_, mut server] = pair();
+    server.receive(&[[23, 3, 3, 255, 255].as_slice(), &[0; 70_000]].concat());
+    assert!(server.can_advance() && server.advance().is_err());
+}
+
+#[test]
+fn a_client_checks_issuer_name_and_date() {
+    let [old, new, other] = [1, 2, 3].map(|seed| Authority::new(key(seed)));
+    let hosts = vec![
+        ("*.b.example".into(), identity(&other, host("*.b.example"), &[])),
+        ("c".into(), identity(&old, Name::Uri("spiffe://x/service/c".into()), &[])),
+    ];
+    let server = Server::new(identity(&new, host("a"), &[old.endorse(&new)]), hosts, &[], &[]);
+    for (trusted, wanted, now, is_good) in [
+        (&old, ("a", None), NOW, true),
+        (&new, ("a", None), NOW + 9, true),
+        (&new, ("a", None), NOW + 10, false),
+        (&new, ("a", None), NOW - 1, false),
+        (&new, ("z", None), NOW, false),
+        (&other, ("a", None), NOW, false),
+        (&other, ("x.b.example", None), NOW, true),
+        (&other, ("b.example", None), NOW, false),
+        (&old, ("c", Some("spiffe://x/service/c")), NOW, true),
+        (&old, ("c", Some("spiffe://x/service/d")), NOW, false),
+    ] {
+        let result = connect(&client(trusted), &server, wanted, now);
+        assert_eq!(
+            result.map(drop).map_err(|it| it.is_distrust()),
+            is_good.then_some(()).ok_or(true),
+            "{wanted:?}"
+        );
+    }
+}
+
+#[test]
+fn a_client_must_have_the_key_of_its_certificate() {
+    let (authority, certificate) = (Authority::new(key(1)), Certificate::of_user(&key(4)));
+    let server = Server::new(identity(&authority, host("a"), &[]), vec![], &[], &[]);
+    let show = |identity| {
+        let client = Client { identity, ..client(&authority) };
+        connect(&client, &server, ("a", None), NOW).map(|[_, server]| server)
+    };
+    let with_key = |seed| show(Some(Identity::new(core::slice::from_ref(&certificate), key(seed))));
+    assert_eq!(with_key(4).unwrap().fingerprint(), Some(certificate.fingerprint()));
+    assert!(with_key(5).is_err() && show(None).unwrap().fingerprint().is_none());
+    let issued = show(Some(identity(&authority, host("b"), &[]))).unwrap().take_peer();
+    let trusts = |chain: &[Certificate], now| {
+        Certificate::is_trusted(chain, &[authority.certificate()], now)
+    };
+    assert!(trusts(&issued, NOW) && !trusts(&issued, NOW + 10) && !trusts(&[certificate], NOW));
+}
+
+#[test]
+fn files_are_read_as_they_are_written() {
+    let authority = Authority::new(key(1));
+    let names = [host("a.example"), Name::Uri("spiffe://x/y".into())];
+    let first = authority.issue(&key(2), &names, &(0..=4_102_444_800));
+    let file = format!(
+        "a comment\n{}{}{}",
+        first.to_pem(),
+        key(2).to_pem(),
+        authority.certificate().to_pem()
+    );
+    let file = file.replace('\n', "\r\n");
+    assert_eq!(
+        Certificate::parse_all(file.as_bytes()).unwrap(),
+        [first.clone(), authority.certificate()]
+    );
+    assert!(first.has_key(&Key::parse(file.as_bytes()).unwrap()) && !first.has_key(&key(1)));
+    assert_eq!((first.names(), first.validity()), (names.into(), Some(0..=4_102_444_800)));
+    assert_eq!(Certificate::parse_all(key(2).to_pem().as_bytes()), Err(Invalid::Certificate));
+    assert!(Key::parse(first.to_pem().as_bytes()).is_err());
+}
