@@ -268,6 +268,17 @@ paths:
           content:
             application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Refusal"}}}
         default: {$ref: "#/components/responses/Error"}
+  /v1/identities/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: A new key and its certificates in PEM, with the identity of a service for 24 hours
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: object, properties: {uri: {type: string}, pem: {type: string}}}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/users:
     get:
       summary: All users
@@ -344,7 +355,7 @@ paths:
         "200":
           description: OK
           content:
-            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Certificate"}}}
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/OwnCertificate"}}}
         default: {$ref: "#/components/responses/Error"}
   /v1/certificates/{name}:
     parameters:
@@ -886,6 +897,7 @@ paths:
         - {name: url, in: query, required: true, schema: {type: string}}
         - {name: method, in: query, schema: {type: string}}
         - {name: header, in: query, schema: {type: array, items: {type: string}}}
+        - {name: caller, in: query, schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Object"}
         default: {$ref: "#/components/responses/Error"}
@@ -2016,7 +2028,7 @@ components:
       properties:
         name: {type: string}
         bytes: {type: integer}
-    Certificate:
+    OwnCertificate:
       type: object
       properties:
         name: {type: string}

@@ -23,5 +23,6 @@ mod service_mesh;
 pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
 pub use meshconfig as config;
 pub use service_mesh::{
-    Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, Request, Resolution, ServiceMesh,
+    Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, REPLICA_NETWORK, Request,
+    Resolution, ServiceMesh, callee_of,
 };

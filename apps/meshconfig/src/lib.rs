@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod callers;
 mod compact;
 mod error;
 mod hosts;
@@ -26,6 +27,7 @@ mod validate_service;
 mod values;
 
 pub use base::Name;
+pub use callers::{Admission, Callers};
 pub use compact::{compact_field, to_tree};
 pub use error::ConfigError;
 pub use hosts::{HOST_MAX_BYTES, parse_host};

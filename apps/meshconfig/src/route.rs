@@ -21,6 +21,8 @@ pub struct RouteTable {
     pub rules: Vec<Rule>,
     /// Other rules for some nodes.
     pub trial: Option<Trial>,
+    /// Whether nodes end TLS for the host name, instead of passing it on.
+    pub terminate_tls: bool,
 }
 
 /// Rules that are tried on some nodes first.

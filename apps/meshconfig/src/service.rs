@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Labels, Location, Name};
+use crate::{Address, Callers, Labels, Location, Name};
 
 /// The settings of a service: how its instances are reached, chosen and checked.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -47,6 +47,12 @@ pub struct TrafficPolicy {
     pub check: HealthCheck,
     /// Detection of failures in live traffic.
     pub breaker: Breaker,
+    /// Whether nodes end the TLS of its clients, instead of passing it on.
+    pub terminate_tls: bool,
+    /// Whether nodes reach its instances with mutual TLS. Containers do not need that.
+    pub instance_tls: bool,
+    /// Who may call it.
+    pub callers: Callers,
 }
 
 impl Default for TrafficPolicy {
@@ -70,6 +76,9 @@ impl Default for TrafficPolicy {
             head_max_bytes: 16 * 1_024,
             check: HealthCheck::default(),
             breaker: Breaker::default(),
+            terminate_tls: false,
+            instance_tls: false,
+            callers: Callers::default(),
         }
     }
 }

@@ -56,6 +56,7 @@ impl TrafficPolicy {
             "check.grpc",
             "needs the protocol grpc or tcp",
         )?;
+        nested("callers", self.callers.validate())?;
         nested("check", self.check.validate())?;
         nested("breaker", self.breaker.validate())
     }

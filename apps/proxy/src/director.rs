@@ -5,7 +5,26 @@ use core::net::SocketAddr;
 
 use base::{Duration, Instant};
 
-use crate::{Fields, RequestHead, ResponseHead, StreamId};
+use crate::{Callee, Fields, RequestHead, ResponseHead, StreamId, Termination};
+
+/// The field in which a [region or a part of the node](crate::Origin) names the caller. It is removed from
+/// all requests.
+pub const CALLER_FIELD: &str = "coterie-caller";
+
+/// Where a request comes from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Client {
+    /// Its address, which proves nothing.
+    pub address: SocketAddr,
+    /// The service whose identity it has.
+    pub caller: Option<base::Name>,
+}
+
+impl From<SocketAddr> for Client {
+    fn from(address: SocketAddr) -> Client {
+        Client { address, caller: None }
+    }
+}
 
 /// Decides where requests go, and learns what became of them.
 ///
@@ -24,12 +43,17 @@ pub trait Director {
     /// What clients speak on this local port.
     fn port_use(&self, port: u16) -> PortUse;
 
+    /// How to end a handshake of TLS on this port; by default it is passed on.
+    fn termination(&self, _port: u16, _server_name: Option<&str>) -> Option<Termination> {
+        None
+    }
+
     /// Routes an HTTP request, and may change its head. The proxy has added `Forwarded`, `X-Forwarded-*`
     /// and `Via`.
     fn route(
         &mut self,
         head: &mut RequestHead,
-        client: SocketAddr,
+        client: &Client,
         now: Instant,
     ) -> (Self::Request, Routing<Self::Request>);
 
@@ -39,7 +63,7 @@ pub trait Director {
         &mut self,
         port: u16,
         server_name: Option<&str>,
-        client: SocketAddr,
+        client: &Client,
         now: Instant,
     ) -> (Self::Request, Routing<Self::Request>);
 
@@ -109,6 +133,8 @@ pub enum PortUse {
     Mesh,
     /// One TCP service. The instance may speak first.
     Tcp,
+    /// One TCP service, whose clients begin with TLS.
+    Tls,
 }
 
 /// What to do with a request.
@@ -207,9 +233,11 @@ pub enum AttemptKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Target {
     /// The address of the instance.
-    pub address: SocketAddr,
+    pub address: core::net::SocketAddrV4,
     /// What it speaks. TCP connections ignore this.
     pub wire: Wire,
+    /// Who it must be, if it is reached with TLS.
+    pub callee: Option<Callee>,
 }
 
 /// A version of HTTP.
@@ -272,11 +300,13 @@ pub enum Failure {
     Idle,
     /// The client has left.
     ClientGone,
+    /// The caller may not call the service.
+    Forbidden,
 }
 
 impl Failure {
     /// All failures, in the order of their numbers.
-    pub const ALL: [Failure; 12] = [
+    pub const ALL: [Failure; 13] = [
         Failure::BadRequest,
         Failure::NoRoute,
         Failure::NoInstance,
@@ -289,6 +319,7 @@ impl Failure {
         Failure::Timeout,
         Failure::Idle,
         Failure::ClientGone,
+        Failure::Forbidden,
     ];
 
     /// Its name in responses, metrics and spans.
@@ -306,6 +337,7 @@ impl Failure {
             Failure::Timeout => "timeout",
             Failure::Idle => "idle",
             Failure::ClientGone => "client_gone",
+            Failure::Forbidden => "forbidden",
         }
     }
 }

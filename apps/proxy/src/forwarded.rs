@@ -21,7 +21,7 @@ const PSEUDONYM_PREFIX: &[u8] = b"coterie";
 /// [`Failure::Loop`] if the request has passed through too many nodes.
 pub(crate) fn add_hop(
     request: &mut Request,
-    client: IpAddr,
+    (client, scheme): (IpAddr, &str),
     pseudonym: &str,
     scratch: &mut Vec<u8>,
 ) -> Result<(), Failure> {
@@ -48,13 +48,14 @@ pub(crate) fn add_hop(
     fields.add_lowercase(b"x-forwarded-for", &[scratch]);
     let address = &scratch[earlier_bytes..];
     match client {
-        IpAddr::V4(_) => fields.add_lowercase(b"forwarded", &[b"for=", address, b";proto=http"]),
-        IpAddr::V6(_) => {
-            fields.add_lowercase(b"forwarded", &[b"for=\"[", address, b"]\";proto=http"])
+        IpAddr::V4(_) => {
+            fields.add_lowercase(b"forwarded", &[b"for=", address, b";proto=", scheme.as_bytes()])
         }
+        IpAddr::V6(_) => fields
+            .add_lowercase(b"forwarded", &[b"for=\"[", address, b"]\";proto=", scheme.as_bytes()]),
     }
     if fields.get("x-forwarded-proto").is_none() {
-        fields.add_lowercase(b"x-forwarded-proto", &[b"http"]);
+        fields.add_lowercase(b"x-forwarded-proto", &[scheme.as_bytes()]);
     }
     if fields.get("x-forwarded-host").is_none() && !request.head.authority.is_empty() {
         fields.add_lowercase(b"x-forwarded-host", &[request.head.authority.as_bytes()]);

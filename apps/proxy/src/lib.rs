@@ -26,10 +26,10 @@ mod tests;
 mod tls;
 
 pub use director::{
-    AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, Plan, PortUse, Routing,
-    Target, Tenant, Wire,
+    AttemptKind, AttemptOutcome, CALLER_FIELD, Client, Director, Failure, LocalResponse, Outcome,
+    Plan, PortUse, Routing, Target, Tenant, Wire,
 };
 pub use engine::{Config, Proxy, Status};
 pub use http1::{Fields, RequestHead, ResponseHead};
-pub use network::{Network, Room, StreamId};
+pub use network::{Callee, Network, Origin, Room, StreamId, Termination};
 pub use shares::{Resource, Shortage, Usage};

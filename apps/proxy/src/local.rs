@@ -64,6 +64,7 @@ impl From<Failure> for LocalResponse {
             ),
             Failure::Timeout => (504, "The instance has not responded within the route's timeout."),
             Failure::Idle => (504, "No bytes have moved within the route's idle timeout."),
+            Failure::Forbidden => (403, "The rules of the service do not allow this caller."),
             Failure::ClientGone => (400, "The request has ended before its body was complete."),
         };
         LocalResponse {
@@ -130,6 +131,7 @@ impl Failure {
     pub fn grpc_status(self) -> u8 {
         const CANCELLED: u8 = 1;
         const DEADLINE_EXCEEDED: u8 = 4;
+        const PERMISSION_DENIED: u8 = 7;
         const RESOURCE_EXHAUSTED: u8 = 8;
         const UNIMPLEMENTED: u8 = 12;
         const INTERNAL: u8 = 13;
@@ -138,6 +140,7 @@ impl Failure {
             Failure::ClientGone => CANCELLED,
             Failure::Timeout | Failure::Idle => DEADLINE_EXCEEDED,
             Failure::RateLimited => RESOURCE_EXHAUSTED,
+            Failure::Forbidden => PERMISSION_DENIED,
             Failure::NoRoute => UNIMPLEMENTED,
             Failure::BadRequest | Failure::BadResponse | Failure::Loop => INTERNAL,
             Failure::NoInstance

@@ -6,6 +6,34 @@ use core::net::SocketAddr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct StreamId(pub u64);
 
+/// Stands for a server whose identity TLS must prove. The director and the network agree on the numbers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Callee(pub core::num::NonZeroU32);
+
+/// What the network knows about a client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// Nothing: it does not use TLS.
+    Clear,
+    /// Its handshake is not over.
+    Handshaking,
+    /// It uses TLS, perhaps with the identity of this service.
+    Encrypted(Option<base::Name>),
+    /// It is the proxy of a trusted region, with TLS, and says who its own client is.
+    Region,
+    /// It is a part of this node, and does the same.
+    Local,
+}
+
+/// How to end the TLS of a client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Termination {
+    /// The name for the certificate, which also routes the connection unless it has HTTP.
+    pub host: alloc::string::String,
+    /// Whether it has HTTP.
+    pub is_http: bool,
+}
+
 /// How many more streams there can be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Room {
@@ -27,6 +55,21 @@ pub trait Network {
     /// Starts to open a stream, which is reported as connected or closed within five seconds. Returns `None`
     /// if the node has no room for it.
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
+
+    /// The same with mutual TLS. The stream counts as connected after the handshake.
+    fn connect_encrypted(
+        &mut self,
+        to: SocketAddr,
+        callee: Callee,
+        wire: crate::Wire,
+    ) -> Option<StreamId>;
+
+    /// Answers the ClientHello that was received from a stream. When the handshake is over, the stream is
+    /// reported as ready, and carries the plain bytes.
+    fn accept_encrypted(&mut self, id: StreamId, hello: &[u8], termination: &Termination);
+
+    /// What is known about the client of a stream.
+    fn origin(&self, id: StreamId) -> Origin;
 
     /// Passes received data, if there is any, to `take`, which returns how many bytes it has consumed. The
     /// buffer is a ring, so there may be more data after that.

@@ -248,6 +248,24 @@ impl MemoryNetwork {
 }
 
 impl Network for MemoryNetwork {
+    /// It has no TLS.
+    fn connect_encrypted(
+        &mut self,
+        _: SocketAddr,
+        _: crate::Callee,
+        _: crate::Wire,
+    ) -> Option<StreamId> {
+        None
+    }
+
+    fn accept_encrypted(&mut self, id: StreamId, _: &[u8], _: &crate::Termination) {
+        self.abort(id);
+    }
+
+    fn origin(&self, _: StreamId) -> crate::Origin {
+        crate::Origin::Clear
+    }
+
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
         if self.open_streams + self.aborted_streams >= self.streams_max || self.room().outgoing == 0
         {

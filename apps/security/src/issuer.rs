@@ -5,13 +5,18 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crypto::{Random, SealingKey};
+use crypto::{Digest, Random, SealingKey};
 use tls::{Authority, Certificate, Identity, Key, Name};
 
 use crate::State;
 
 /// A name that every node has, for clients that reach it by an address that it does not know.
 pub const NODE_HOST: &str = "node.coterie.internal";
+
+/// The path in the SPIFFE name of a node's proxy …
+pub const PROXY_PATH: &str = "/proxy";
+/// … and what the name of a service follows.
+pub const SERVICE_PATH: &str = "/service/";
 
 const DAY: u64 = 86_400;
 /// A certificate is valid for so long, and is replaced after half of it.
@@ -98,8 +103,28 @@ impl Issuer {
         Identity::new(&self.chain(&own, names, &validity), own)
     }
 
+    /// The SPIFFE name with this path. Like the authority, the trust domain outlives a restore.
+    pub fn uri(&self, path: &str) -> String {
+        alloc::format!(
+            "spiffe://coterie-{:.16}{path}",
+            alloc::format!("{}", Digest(self.key.derive(&[], "coterie trust domain")))
+        )
+    }
+
+    /// A new key for a service with its certificates, in PEM, which lasts a day from this date.
+    pub fn issue_for(&mut self, service: &base::Name, unix_seconds: u64) -> String {
+        let uri = self.uri(&[SERVICE_PATH, service.as_str()].concat());
+        let validity = unix_seconds.saturating_sub(DAY / 24)..=unix_seconds.saturating_add(DAY);
+        let key = Key::of_secret(self.random.bytes());
+        self.chain(&key, &[Name::Uri(uri)], &validity)
+            .iter()
+            .map(Certificate::to_pem)
+            .collect::<String>()
+            + &key.to_pem()
+    }
+
     /// The certificates for a key, valid for these seconds since 1970.
-    pub fn chain(
+    pub(crate) fn chain(
         &mut self,
         key: &Key,
         names: &[Name],

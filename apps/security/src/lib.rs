@@ -15,9 +15,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+/// The version of the cluster that introduced users and TLS.
+pub const VERSION: u32 = 9;
+
 pub use audit::{RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
-pub use issuer::{Issuer, NODE_HOST};
+pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
 pub use state::{
     Authorities, CERTIFICATES_MAX_BYTES, OwnCertificate, SECRET_MAX_BYTES, SECRETS_MAX_BYTES,
     Secret, State,

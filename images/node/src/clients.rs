@@ -6,6 +6,7 @@ mod events;
 mod exposure;
 mod grpc;
 mod http;
+mod identities;
 mod pages;
 mod redis;
 mod streams;
@@ -277,6 +278,10 @@ impl Clients {
                             self.pages.plan_review(now);
                         }
                     }
+                    // It counts as connected after its handshake.
+                    host::Event::Connected(id) if self.stacks[index].1.session(id).is_some() => {
+                        _ = self.touched.insert((nic, id))
+                    }
                     host::Event::Connected(id) => self.note_connected((nic, id)),
                     host::Event::Closed(id) => self.forget((nic, id), kv, now),
                 }
@@ -297,7 +302,8 @@ impl Clients {
                 continue;
             }
             let Some(mut stack) = stack_mut(&mut self.stacks, socket.0) else { continue };
-            let need = stack.prepare(socket.1);
+            let is_greeted = self.encryption.identities.greetings.contains_key(&socket);
+            let need = if is_greeted { host::Need::Session } else { stack.prepare(socket.1) };
             if need != host::Need::Nothing {
                 let is_ready = self.meet_need(socket, need, kv, now) == Some(true);
                 stack = stack_mut(&mut self.stacks, socket.0).expect("it was there before");

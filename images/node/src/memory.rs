@@ -41,6 +41,8 @@ const BYTES_PER_CONNECTION: usize = 20 * KIB;
 const CONNECTIONS_PER_LARGE: usize = 100;
 /// … in addition to these.
 const LARGE_MIN: usize = 28;
+/// The smallest machine gives up all but so many for its data.
+const LARGE_KEPT: usize = 12;
 /// Tracing gets its minimum once more for this much additional memory …
 const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
 /// … up to this multiple, which bounds the time of a search.
@@ -90,6 +92,7 @@ impl MemoryPlan {
         let more = heap_bytes.saturating_sub(SMALL_BYTES);
         let clients = (limits::CONNECTIONS_SMALL_NODE_MAX + more / BYTES_PER_CONNECTION)
             .min(limits::CONNECTIONS_LARGE_NODE_MAX);
+        let large = LARGE_MIN + clients / CONNECTIONS_PER_LARGE;
         let mut plan = MemoryPlan {
             store: 0,
             replies: 0,
@@ -98,10 +101,7 @@ impl MemoryPlan {
             snapshots: 320 * KIB,
             clients: ClientMemory::MIN.buffers + more / 32,
             writes: ClientMemory::MIN.writes,
-            connections: ConnectionBudget::new(
-                clients,
-                LARGE_MIN + clients / CONNECTIONS_PER_LARGE,
-            ),
+            connections: ConnectionBudget::new(clients, large),
             links: 2_560 * KIB + more / 64,
             extra: more,
             key_tables: 0,
@@ -111,6 +111,9 @@ impl MemoryPlan {
         };
         let needed = plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES;
         plan.log = plan.log.saturating_sub(needed.saturating_sub(heap_bytes)).max(LOG_MIN_BYTES);
+        let lacking = (plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES).saturating_sub(heap_bytes);
+        let large = large.saturating_sub(lacking.div_ceil(net::host::LARGE_BUFFERS_BYTES));
+        plan.connections = ConnectionBudget::new(clients, large.max(LARGE_KEPT));
         let spare = heap_bytes.saturating_sub(needed);
         plan.writes = (plan.writes + spare).min(limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
@@ -205,7 +208,7 @@ mod tests {
             assert!(sum <= heap && sum >= heap - heap / 40, "{heap}: {plan:?}");
             assert!(plan.data_bytes() * 10 >= heap * 3, "{heap}: {plan:?}");
         }
-        assert!(MemoryPlan::of(20 * MIB).is_err());
+        assert!(MemoryPlan::of(19 * MIB).is_err());
         assert!(MemoryPlan::of(0).is_err());
     }
 
@@ -225,7 +228,7 @@ mod tests {
     fn a_larger_image_takes_from_writes_and_the_log_before_it_takes_from_the_data() {
         // The heap and the store of release 0.2.0 on a machine of 32 MiB.
         let (heap, store) = (24_215_552, 3_828_759);
-        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB] {
+        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB, MIB + 960 * KIB] {
             let plan = MemoryPlan::of(heap - growth).expect("it is enough");
             assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
         }

@@ -47,7 +47,9 @@ pub use response::{ErrorCode, Response, ServiceError, forbidden, invalid};
 pub use slice::Slice;
 pub use start::{BootDisk, Machine, MemorySizes, Start, Started, Stop, Volume};
 pub use state_machine::{MachineDefinition, Position, StateMachine};
-pub use stream::{Carrier, Nic, Room, Stream, StreamId, StreamNews, Streams};
+pub use stream::{
+    Callee, Carrier, Greeting, Nic, Peer, Room, Stream, StreamId, StreamNews, Streams,
+};
 
 /// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
 pub const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));

@@ -1,8 +1,13 @@
 //! Connections of services: by TCP, or within the node.
 
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use net::host::{ConnectError, ConnectionId, HostStack};
+
+use tls::Certificate;
 
 use super::{LocalStreams, Ticket};
 
@@ -68,6 +73,41 @@ pub struct Room {
     pub incoming_max: usize,
 }
 
+/// A server that must prove who it is, and gets this node's identity as a proxy.
+#[derive(Clone, Debug)]
+pub enum Callee {
+    /// An instance with the identity of this service.
+    Service(base::Name),
+    /// A node with this host name under one of these authorities.
+    Region(&'static str, Vec<Certificate>),
+}
+
+/// A handshake of TLS that a client has begun.
+#[derive(Debug)]
+pub struct Greeting {
+    /// What it has sent.
+    pub hello: Vec<u8>,
+    /// The name in the certificate that it gets.
+    pub host: String,
+    /// What the service speaks (ALPN).
+    pub protocols: &'static [&'static str],
+    /// The authorities of the regions that it may belong to.
+    pub regions: Arc<[Certificate]>,
+}
+
+/// Who a client with TLS is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Peer {
+    /// That is not known yet.
+    Handshaking,
+    /// It has no certificate, or none that counts.
+    Stranger,
+    /// It has the identity of this service.
+    Service(base::Name),
+    /// It is a node of another region.
+    Region,
+}
+
 /// All connections of a service, lent to it.
 pub trait Streams {
     /// One of them. If it is closed, its methods do nothing.
@@ -87,7 +127,21 @@ pub trait Streams {
     /// its ID.
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
 
-    /// The same for a connection to the service with this port on this node, which sees the address `from`.
+    /// The same with mutual TLS, offering these protocols. It is established after the handshake.
+    fn connect_encrypted(
+        &mut self,
+        to: SocketAddr,
+        callee: &Callee,
+        protocols: &'static [&'static str],
+    ) -> Option<StreamId>;
+
+    /// Puts TLS on a connection of a client. It must not be used until its [peer](Streams::peer) is known.
+    fn accept_encrypted(&mut self, id: StreamId, greeting: Greeting);
+
+    /// The client of such a connection.
+    fn peer(&self, id: StreamId) -> Option<Peer>;
+
+    /// Like [`Streams::connect`], for a connection to the service with this port on this node, which sees the address `from`.
     fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId>;
 }
 

@@ -8,7 +8,7 @@ use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, compare, conditions, console, containers, core, hosts,
-    instructions, machines, mesh, migrate, overload, package, raft, sched, sim, sizes, soak, speed,
+    instructions, machines, mesh, migrate, overload, package, raft, sched, security, sim, sizes, soak, speed,
     tracing, upgrade, wasm,
 };
 
@@ -51,6 +51,7 @@ impl Benchmark {
             "sizes" => (Clusters, sizes::measure),
             "upgrade" => (Clusters, upgrade::measure),
             "hosts" => (Clusters, hosts::measure),
+            "security" => (Clusters, security::measure),
             "backup" => (Clusters, sizes::backups::measure),
             "latency" => (Clusters, sizes::measure_latency),
             "instructions" => (Clusters, instructions::measure),

@@ -58,7 +58,7 @@ fn boot(bridge: &Bridge) -> Result<(f64, f64)> {
     let folder = tempfile::tempdir()?;
     let (export, mut command) =
         (folder.path().join("export"), Command::new(image::root()?.join("scripts/cluster")));
-    command.arg("--state").arg(folder.path()).args(["export", "libvirt"]).arg(&export);
+    command.arg("--state").arg(folder.path()).args(["export", "libvirt", "--open"]).arg(&export);
     program::run(command.args(NODES.map(|node| format!("--node=192.0.2.{node}/24"))))?;
     let disk = |node| export.join(format!("node-{node}/disk.qcow2"));
     let (bytes, started) = (disk(1).metadata()?.len(), clock::now());

@@ -25,6 +25,7 @@ mod overload;
 mod package;
 mod raft;
 mod sched;
+mod security;
 mod sim;
 mod sizes;
 mod soak;

@@ -214,6 +214,7 @@ def security(cluster):
     cluster.ask("put", "/v1/users/shop", {"rules": "on ~shop:* +@all"})
     cluster.ask("post", "/v1/users/shop", {"rules": "-del"})
     cluster.get("/v1/users/shop")
+    cluster.ask("post", "/v1/identities/shop")
     cluster.ask("put", "/v1/secrets/db", "value")
     make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout - -addext"
     pem = subprocess.check_output(["openssl", *make.split(), "subjectAltName=DNS:a.test"])

@@ -1,8 +1,15 @@
 //! ChaCha20-Poly1305 (RFC 8439), with a counter as its nonce, as in Noise.
+//!
+//! The crate `chacha20poly1305` applies its key stream byte by byte here, which costs an emulated processor
+//! more than computing it. So this joins the two algorithms itself, and a test compares it with that crate.
 
 use core::fmt;
 
-use chacha20poly1305::{AeadInOut, ChaCha20Poly1305, KeyInit};
+use chacha20::cipher::{KeyIvInit, StreamCipherCore};
+use chacha20::variants::Ietf;
+use chacha20::{ChaChaCore, R20};
+use poly1305::Poly1305;
+use poly1305::universal_hash::{KeyInit, UniversalHash};
 use zeroize::Zeroizing;
 
 use crate::KEY_BYTES;
@@ -10,6 +17,7 @@ use crate::KEY_BYTES;
 /// Size of the tag that authenticates a message.
 pub const TAG_BYTES: usize = 16;
 const NONCE_BYTES: usize = 12;
+const BLOCK_BYTES: usize = 64;
 
 /// A message was changed, or was not made with this key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,8 +33,11 @@ impl Cipher {
         Cipher((*key).into())
     }
 
-    fn algorithm(&self) -> ChaCha20Poly1305 {
-        ChaCha20Poly1305::new((&*self.0).into())
+    /// The key stream of a message, and the authenticator that its first block keys.
+    fn begin(&self, nonce: [u8; NONCE_BYTES]) -> (Stream, Poly1305) {
+        let mut stream = Stream(ChaChaCore::new((&*self.0).into(), &nonce.into()));
+        let key: [u8; KEY_BYTES] = *stream.next_block().first_chunk().expect("a block is longer");
+        (stream, Poly1305::new(&key.into()))
     }
 
     /// Encrypts `text` in place. The tag also covers `header`. No counter may be used twice.
@@ -47,8 +58,9 @@ impl Cipher {
         header: &[u8],
         text: &mut [u8],
     ) -> [u8; TAG_BYTES] {
-        let tag = self.algorithm().encrypt_inout_detached(&nonce.into(), header, text.into());
-        tag.expect("the text is short enough").into()
+        let (stream, authenticator) = self.begin(nonce);
+        stream.apply(text);
+        absorb(authenticator, header, text).finalize().into()
     }
 
     /// Decrypts `text` in place.
@@ -76,10 +88,41 @@ impl Cipher {
         text: &mut [u8],
         tag: &[u8; TAG_BYTES],
     ) -> Result<(), Forged> {
-        let result =
-            self.algorithm().decrypt_inout_detached(&nonce.into(), header, text.into(), tag.into());
-        result.map_err(|_| Forged)
+        let (stream, authenticator) = self.begin(nonce);
+        absorb(authenticator, header, text).verify(tag.into()).map_err(|_| Forged)?;
+        stream.apply(text);
+        Ok(())
     }
+}
+
+struct Stream(ChaChaCore<R20, Ietf>);
+
+impl Stream {
+    #[inline(never)]
+    fn next_block(&mut self) -> [u8; BLOCK_BYTES] {
+        let mut block = [0; BLOCK_BYTES].into();
+        self.0.write_keystream_block(&mut block);
+        block.into()
+    }
+
+    fn apply(mut self, text: &mut [u8]) {
+        assert!(text.len() / BLOCK_BYTES < u32::MAX as usize, "the counter of blocks would wrap");
+        for part in text.chunks_mut(BLOCK_BYTES) {
+            let (block, (words, rest)) = (self.next_block(), part.as_chunks_mut::<8>());
+            for (word, key) in words.iter_mut().zip(block.as_chunks().0) {
+                *word = (u64::from_ne_bytes(*word) ^ u64::from_ne_bytes(*key)).to_ne_bytes();
+            }
+            rest.iter_mut().zip(&block[8 * words.len()..]).for_each(|(byte, key)| *byte ^= key);
+        }
+    }
+}
+
+fn absorb(mut authenticator: Poly1305, header: &[u8], encrypted: &[u8]) -> Poly1305 {
+    let lengths = [header, encrypted].map(|it| (it.len() as u64).to_le_bytes());
+    [header, encrypted, lengths.as_flattened()]
+        .iter()
+        .for_each(|it| authenticator.update_padded(it));
+    authenticator
 }
 
 fn nonce(counter: u64) -> [u8; NONCE_BYTES] {
@@ -91,5 +134,34 @@ fn nonce(counter: u64) -> [u8; NONCE_BYTES] {
 impl fmt::Debug for Cipher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Cipher")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chacha20poly1305::{AeadInOut, ChaCha20Poly1305};
+
+    use super::*;
+
+    #[test]
+    fn it_agrees_with_the_library_at_every_length() {
+        let bytes = Vec::from_iter((0..1_500_u32).map(|it| (it * 151 % 251) as u8));
+        for length in (0..300).chain([1_376, 1_500]) {
+            let (key, header, plain) =
+                ([length as u8; KEY_BYTES], &bytes[..length % 37], &bytes[..length]);
+            let (cipher, mut ours, mut theirs) =
+                (Cipher::new(&key), plain.to_vec(), plain.to_vec());
+            let tag = cipher.encrypt(length as u64, header, &mut ours);
+            let library = ChaCha20Poly1305::new(&key.into());
+            let wanted = library.encrypt_inout_detached(
+                &nonce(length as u64).into(),
+                header,
+                theirs.as_mut_slice().into(),
+            );
+            assert_eq!((&ours, &tag[..]), (&theirs, &wanted.unwrap()[..]));
+            assert_eq!(cipher.decrypt(length as u64 + 1, header, &mut ours, &tag), Err(Forged));
+            assert_eq!(cipher.decrypt(length as u64, header, &mut ours, &tag), Ok(()));
+            assert_eq!(ours, plain);
+        }
     }
 }

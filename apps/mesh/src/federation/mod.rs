@@ -85,7 +85,16 @@ impl Federation {
                 self.regions[index].set_addresses(&region.addresses);
             }
         }
+        for remote in self.regions.iter_mut().filter(|it| it.name == *name) {
+            remote.callee = region.and_then(|it| it.ca.as_deref()).map(crate::callee_of);
+        }
         true
+    }
+
+    /// Who the node of another region at this address must be.
+    pub(crate) fn callee_at(&self, address: Address) -> Option<proxy::Callee> {
+        let is_there = |region: &&Remote| region.entrances.iter().any(|it| it.address == address);
+        self.regions.iter().filter(is_there).find_map(|region| region.callee)
     }
 
     pub(crate) fn set_leading(&mut self, is_leader: bool) {

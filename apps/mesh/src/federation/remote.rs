@@ -50,6 +50,8 @@ pub struct Remote {
     pub name: Name,
     /// The attempts that this node has sent to it.
     pub requests: u64,
+    /// Who its nodes must be.
+    pub(super) callee: Option<proxy::Callee>,
     pub(super) entrances: Vec<Entrance>,
     /// It stays when it expires, until a valid one replaces it.
     pub(super) summary: Option<Summary>,
@@ -61,7 +63,7 @@ pub struct Remote {
 impl Remote {
     pub(super) fn new(name: Name, now: Instant) -> Remote {
         let (entrances, reported) = (Vec::new(), RegionState::Unknown);
-        Remote { name, requests: 0, entrances, summary: None, poll_at: now, reported }
+        Remote { name, requests: 0, callee: None, entrances, summary: None, poll_at: now, reported }
     }
 
     /// Whether it can be used.

@@ -17,14 +17,17 @@ pub(super) enum Extension {
     ServiceLimit = 2,
     GrpcCheck = 3,
     RuleTimeout = 4,
+    /// It is later than the others.
+    Identity = 5,
 }
 
-const DESCRIPTIONS: [&str; 5] = [
+const DESCRIPTIONS: [&str; 6] = [
     "full host names",
     "DNS names as addresses",
     "these timeouts and limits of a service",
     "gRPC health checks",
     "a rule that sets a timeout to its default, or idle_timeout_ms to 0",
+    "TLS and rules for callers in the mesh",
 ];
 
 /// What an encoded command uses that release 0.2.0 does not have, if anything.
@@ -33,10 +36,32 @@ pub fn extension_of(command: &[u8]) -> Option<&'static str> {
     DESCRIPTIONS.get(usize::from(number)).copied()
 }
 
+/// Whether that is the latest kind: TLS, or rules for callers.
+pub fn has_identity(command: &[u8]) -> bool {
+    command.starts_with(&[MARK, Extension::Identity as u8])
+}
+
 impl Command {
+    fn has_identity(&self) -> bool {
+        let of_policy =
+            |it: &TrafficPolicy| it.terminate_tls || it.instance_tls || !it.callers.is_empty();
+        match self {
+            Command::PutService { policy, .. } => of_policy(policy),
+            Command::PutRoute { table, .. } => table.terminate_tls,
+            Command::PutRegion { region, .. } => region.ca.is_some(),
+            Command::ApplyManifest { manifest, .. } => {
+                manifest.services.values().any(of_policy)
+                    || manifest.routes.values().any(|it| it.terminate_tls)
+                    || manifest.regions.values().any(|it| it.ca.is_some())
+            }
+            _ => false,
+        }
+    }
+
     /// The first extension that it uses.
     pub(super) fn extension(&self) -> Option<Extension> {
         match self {
+            _ if self.has_identity() => Some(Extension::Identity),
             Command::PutService { policy, .. } => of_policy(policy),
             Command::PutInstance { instance, .. } => of_instance(instance),
             Command::PutRoute { name, table } => of_host(name).or(of_table(table)),

@@ -93,6 +93,11 @@ impl Registry {
         self.entry(name).release()
     }
 
+    /// The other regions, in the order of their names.
+    pub fn regions(&self) -> impl Iterator<Item = (&Name, &Region)> {
+        self.entries.iter().filter_map(|(name, entry)| Some((name, entry.region()?)))
+    }
+
     /// The other region with this name.
     pub fn region(&self, name: &str) -> Option<&Region> {
         self.entry(name).region()

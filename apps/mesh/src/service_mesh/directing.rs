@@ -8,13 +8,12 @@ mod regions;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use base::Instant;
 use base::limits::{MESH_SPILLED_ATTEMPTS_MAX, MESH_TRIED_MAX};
 use proxy::{
-    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, Plan, PortUse,
-    RequestHead, ResponseHead, Routing, Target, Wire,
+    AttemptKind, AttemptOutcome, Client, Director, Failure, Fields, LocalResponse, Outcome, Plan,
+    PortUse, RequestHead, ResponseHead, Routing, Target, Wire,
 };
 
 use super::hosts::Slot;
@@ -60,6 +59,8 @@ pub(super) struct Delivery {
     has_spilled: bool,
     /// Whether the request has said that it comes from another region, and so must not go to a third.
     is_confined: bool,
+    /// The identity of its client, for another region.
+    caller: Option<Name>,
     started: Instant,
     deadline: Deadline,
     /// When the last response began, or the TCP connection was established.
@@ -135,7 +136,7 @@ impl ServiceMesh {
         &mut self,
         host: Slot,
         decision: Decision,
-        (head, client): (Option<&RequestHead>, SocketAddr),
+        (head, client): (Option<&RequestHead>, &Client),
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let Host { name, router, users, .. } = &mut self.hosts[host];
@@ -151,12 +152,21 @@ impl ServiceMesh {
         };
         let mut mirrors = Vec::new();
         let origin = (host, Some(routed.timeouts()));
+        let (delivery, plan) = self.begin_delivery(&routed.selection, origin, (head, client), now);
+        if let Some(refusal) = self.refusal(delivery.service, client) {
+            return (
+                Request(Purpose::Forwarded(host, routed, delivery)),
+                Routing::Respond(refusal),
+            );
+        }
         for selection in routed.mirrors() {
+            if self.refusal(self.hosts.find(selection.service.as_str()), client).is_some() {
+                continue;
+            }
             let (delivery, plan) = self.begin_delivery(&selection, origin, (head, client), now);
             mirrors
                 .push((Request(Purpose::Mirrored(selection, delivery)), Routed::mirror_plan(plan)));
         }
-        let (delivery, plan) = self.begin_delivery(&routed.selection, origin, (head, client), now);
         let plan = routed.plan(plan);
         (Request(Purpose::Forwarded(host, routed, delivery)), Routing::Forward { plan, mirrors })
     }
@@ -165,13 +175,13 @@ impl ServiceMesh {
         &mut self,
         selection: &Selection,
         (host, rule): (Slot, Option<Timeouts>),
-        (head, client): (Option<&RequestHead>, SocketAddr),
+        (head, client): (Option<&RequestHead>, &Client),
         now: Instant,
     ) -> (Delivery, Plan) {
         let service = self.hosts.acquire(selection.service.as_str());
         let key = service.and_then(|slot| self.hosts[slot].hash_key.as_ref());
         let hash = key.map(|key| {
-            routing::hash_key(key, head, client).unwrap_or_else(|| self.prng.next_u64())
+            routing::hash_key(key, head, client.address).unwrap_or_else(|| self.prng.next_u64())
         });
         let limits = service
             .map_or_else(|| Limits::of(&TrafficPolicy::default()), |slot| self.hosts[slot].limits);
@@ -184,6 +194,7 @@ impl ServiceMesh {
             attempts: 0,
             has_spilled: false,
             is_confined: false,
+            caller: client.caller.clone(),
             started: now,
             answered: None,
             has_grpc_error: false,
@@ -237,9 +248,10 @@ impl ServiceMesh {
         self.hosts[host].router.finish(routed.rule, outcome);
         if let Some(assignment) = routed.canary {
             let is_error = match outcome.failure {
-                None | Some(Failure::ClientGone | Failure::BadRequest | Failure::Idle) => {
-                    outcome.status >= Some(500) || delivery.has_grpc_error
-                }
+                None
+                | Some(
+                    Failure::ClientGone | Failure::BadRequest | Failure::Idle | Failure::Forbidden,
+                ) => outcome.status >= Some(500) || delivery.has_grpc_error,
                 Some(_) => true,
             };
             let latency = delivery.answered.unwrap_or(now).since(delivery.started);
@@ -265,13 +277,23 @@ impl Director for ServiceMesh {
     type Attempt = Attempt;
 
     fn port_use(&self, port: u16) -> PortUse {
-        if port == MESH_PORT { PortUse::Mesh } else { PortUse::Tcp }
+        match port {
+            MESH_PORT => PortUse::Mesh,
+            _ if self.find_on_port(port).is_some_and(|slot| self.hosts[slot].terminates_tls) => {
+                PortUse::Tls
+            }
+            _ => PortUse::Tcp,
+        }
+    }
+
+    fn termination(&self, port: u16, server_name: Option<&str>) -> Option<proxy::Termination> {
+        self.find_termination(port, server_name)
     }
 
     fn route(
         &mut self,
         head: &mut RequestHead,
-        client: SocketAddr,
+        client: &Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         // Even a region that does not know the sender must keep its token from instances.
@@ -295,7 +317,7 @@ impl Director for ServiceMesh {
                 None => return self.route_unknown(label, head, now),
             },
         };
-        let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
+        let decision = self.hosts[host].router.route(head, client.address, &mut self.prng, now);
         let mut routed = self.carry_out(host, decision, (Some(head), client), now);
         if let Purpose::Forwarded(.., delivery) = &mut routed.0.0 {
             delivery.is_confined = is_marked;
@@ -307,23 +329,16 @@ impl Director for ServiceMesh {
         &mut self,
         port: u16,
         server_name: Option<&str>,
-        client: SocketAddr,
+        client: &Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
-        let host = match server_name {
-            Some(name) => self.find_host(routing::host_name(name).as_deref(), name).or_else(|| {
-                // Certificates have whole domain names.
-                self.hosts.find(&routing::host_name(name.split('.').next()?)?)
-            }),
-            None => self
-                .registry
-                .service_on_port(port)
-                .and_then(|(name, _)| self.hosts.find(name.as_str())),
-        };
+        let host =
+            server_name.map_or_else(|| self.find_on_port(port), |name| self.find_server(name));
         let Some(host) = host.filter(|slot| self.hosts[*slot].is_registered) else {
             return no_route(format!("there is no such service; {LISTED}"));
         };
-        let decision = self.hosts[host].router.route_connection(client, &mut self.prng, now);
+        let decision =
+            self.hosts[host].router.route_connection(client.address, &mut self.prng, now);
         self.carry_out(host, decision, (None, client), now)
     }
 
@@ -359,7 +374,11 @@ impl Director for ServiceMesh {
                 self.pick(selection, delivery, Balancer::pick_available, now)
             }
             Purpose::Poll(poll) if is_first => {
-                let target = Target { address: poll.address.socket().into(), wire: Wire::Http1 };
+                let target = Target {
+                    address: poll.address.socket(),
+                    wire: Wire::Http1,
+                    callee: self.federation.callee_at(poll.address),
+                };
                 Ok((Attempt::default(), target))
             }
             Purpose::Probe(probe) if is_first => Ok((Attempt::default(), probe.target())),

@@ -43,6 +43,11 @@ pub struct Host {
     /// `None` unless the service uses consistent hashing.
     pub(super) hash_key: Option<RequestKey>,
     pub(super) limits: Limits,
+    /// `None` if anybody may call it.
+    pub callers: Option<Box<crate::config::Callers>>,
+    /// Who its instances must be.
+    pub(super) callee: Option<proxy::Callee>,
+    pub(super) terminates_tls: bool,
     pub(super) has_table: bool,
     /// Whether the registry still has the name.
     pub(super) is_registered: bool,
@@ -64,6 +69,9 @@ impl Host {
             protocol: None,
             hash_key: None,
             limits: Limits::of(&TrafficPolicy::default()),
+            callers: None,
+            callee: None,
+            terminates_tls: false,
             has_table: false,
             is_registered: true,
             is_remote: false,
@@ -166,8 +174,12 @@ impl Hosts {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let beside = size_of::<Host>() - size_of::<Router>() - size_of::<Balancer>();
-        let of_host =
-            |host: &Host| beside + host.router.memory_bytes() + host.balancer.memory_bytes();
+        let of_host = |host: &Host| {
+            beside
+                + host.router.memory_bytes()
+                + host.balancer.memory_bytes()
+                + host.callers.as_ref().map_or(0, |it| it.memory_bytes())
+        };
         self.iter().map(of_host).sum::<usize>()
             + self.slots.capacity() * size_of::<Option<Box<Host>>>()
             + self.index.memory_bytes()

@@ -11,6 +11,7 @@
 mod directing;
 mod explain;
 mod hosts;
+mod identity;
 mod messages;
 mod name_index;
 mod output;
@@ -39,6 +40,7 @@ pub use directing::{Attempt, Request};
 pub use explain::Explained;
 pub use hosts::Host;
 use hosts::Hosts;
+pub use identity::{REPLICA_NETWORK, callee_of};
 pub use output::{Event, Output};
 pub use resolutions::Resolution;
 use resolutions::Resolutions;

@@ -23,6 +23,7 @@ pub(super) struct Probe {
     key: InstanceKey,
     address: Address,
     wire: Wire,
+    callee: Option<proxy::Callee>,
     /// For a gRPC check: the body of the request until that is taken, and then that of the response.
     body: Option<Vec<u8>>,
     deadline: Instant,
@@ -32,7 +33,7 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn target(&self) -> Target {
-        Target { address: self.address.socket().into(), wire: self.wire }
+        Target { address: self.address.socket(), wire: self.wire, callee: self.callee }
     }
 
     pub(super) fn handle_body(&mut self, data: &[u8]) {
@@ -166,6 +167,10 @@ impl ServiceMesh {
             key,
             address,
             wire: if check.grpc { Wire::Http2 } else { wire_of(Some(policy.protocol)) },
+            callee: super::identity::callee_at(
+                policy.instance_tls.then(|| super::callee_of(name.as_str())),
+                address,
+            ),
             body: check
                 .grpc
                 .then(|| grpc::health_request(check.grpc_service.as_deref().unwrap_or_default())),
@@ -190,6 +195,7 @@ mod tests {
             key: InstanceKey(0),
             address: Address::UNRESOLVED,
             wire: Wire::Http1,
+            callee: None,
             body: None,
             deadline: Instant::from_millis(1_200),
             identity: None,

@@ -12,14 +12,30 @@ use http1::Invalid;
 use super::multiplexed::Multiplexed;
 use super::serial::{Opening, PREFACE_HEAD};
 use super::{Arrival, Connection, Connections, Demand, Io, Link, Peer, Phase};
-use crate::PortUse;
 use crate::schedule::{NEVER, Task};
 use crate::tls::{self, Hello};
+use crate::{Director, Origin, PortUse, Termination};
 
 const HEAD_TIMEOUT: Invalid = Invalid {
     status: 408,
     text: "The head of the request has not arrived in time: send it at once.",
 };
+
+/// What connections ask of the director.
+pub(crate) trait Ports {
+    fn port_use(&self, port: u16) -> PortUse;
+    fn termination(&self, port: u16, server_name: Option<&str>) -> Option<Termination>;
+}
+
+impl<D: Director> Ports for D {
+    fn port_use(&self, port: u16) -> PortUse {
+        Director::port_use(self, port)
+    }
+
+    fn termination(&self, port: u16, server_name: Option<&str>) -> Option<Termination> {
+        Director::termination(self, port, server_name)
+    }
+}
 
 /// What follows a step of a connection.
 enum Next {
@@ -37,12 +53,7 @@ enum Next {
 
 impl Connections {
     /// Does a bounded part of a connection's work. After an arrival, there may be more to do at once.
-    pub(crate) fn step(
-        &mut self,
-        index: u32,
-        io: &mut Io,
-        port_use: &dyn Fn(u16) -> PortUse,
-    ) -> Option<Arrival> {
+    pub(crate) fn step(&mut self, index: u32, io: &mut Io, ports: &dyn Ports) -> Option<Arrival> {
         let task = Task::Connection(index);
         let connection = self.table.get_mut(index)?;
         let next = match (&connection.phase, connection.peer) {
@@ -53,9 +64,12 @@ impl Connections {
             (_, Peer::Instance(_)) if connection.is_fit(io) => Next::Wait,
             (_, Peer::Instance(_)) => Next::Close,
             (Phase::Accepted, _) if self.clients > PROXY_CLIENTS_MAX => Next::Remove,
-            (Phase::Accepted, Peer::Client { port, .. }) => connection.start(port_use(port), io),
+            (Phase::Accepted, Peer::Client { port, .. }) => {
+                connection.start(ports.port_use(port), io)
+            }
             (Phase::Sniffing, _) => connection.sniff(io),
-            (Phase::Hello, _) => connection.await_hello(io),
+            (Phase::Hello, Peer::Client { port, .. }) => connection.await_hello(port, ports, io),
+            (Phase::Handshake(_), _) => connection.await_handshake(io),
             (&Phase::Queued(ticket), _) => connection.await_memory(index, ticket, io),
             (Phase::Idle | Phase::Head, _) => connection.await_request(io),
         };
@@ -113,6 +127,10 @@ impl Connection {
     fn start(&mut self, port_use: PortUse, io: &mut Io) -> Next {
         match port_use {
             PortUse::Tcp => Next::Serve(0, Demand::Connection(None)),
+            PortUse::Tls => {
+                self.enter(Phase::Hello, io.now, PROXY_HEAD_TIMEOUT_MS);
+                Next::Again
+            }
             PortUse::Mesh => {
                 self.enter(Phase::Sniffing, io.now, PROXY_CLIENT_IDLE_MS);
                 self.sniff(io)
@@ -124,7 +142,7 @@ impl Connection {
         match self.socket.peek(io.network) {
             Some(tls::HANDSHAKE_RECORD) => {
                 self.enter(Phase::Hello, io.now, PROXY_HEAD_TIMEOUT_MS);
-                self.await_hello(io)
+                Next::Again
             }
             Some(_) => {
                 self.phase = Phase::Idle;
@@ -142,11 +160,38 @@ impl Connection {
         }
     }
 
-    fn await_hello(&mut self, io: &mut Io) -> Next {
+    fn await_hello(&mut self, port: u16, ports: &dyn Ports, io: &mut Io) -> Next {
         match self.serial.read_hello(&self.socket, io.network) {
-            Hello::Complete(server_name) => Next::Serve(0, Demand::Connection(server_name)),
+            Hello::Complete(name) => match ports.termination(port, name.as_deref()) {
+                Some(termination) => {
+                    io.network.accept_encrypted(
+                        self.socket.id,
+                        &self.serial.take_input(),
+                        &termination,
+                    );
+                    self.phase = Phase::Handshake(Box::new(termination));
+                    Next::Wait
+                }
+                // Only the port of the mesh chooses a service by the name.
+                None if ports.port_use(port) != PortUse::Mesh => Next::Remove,
+                None => Next::Serve(0, Demand::Connection(name)),
+            },
             Hello::Incomplete => self.wait_or_close(io),
             Hello::Invalid => Next::Remove,
+        }
+    }
+
+    fn await_handshake(&mut self, io: &mut Io) -> Next {
+        match (&self.phase, io.network.origin(self.socket.id)) {
+            (_, Origin::Handshaking) if io.now < self.deadline => Next::Wait,
+            (Phase::Handshake(it), Origin::Encrypted(_) | Origin::Region) if !it.is_http => {
+                Next::Serve(0, Demand::Connection(Some(it.host.clone())))
+            }
+            (_, Origin::Encrypted(_) | Origin::Region) => {
+                self.enter(Phase::Idle, io.now, PROXY_CLIENT_IDLE_MS);
+                Next::Again
+            }
+            _ => Next::Remove,
         }
     }
 

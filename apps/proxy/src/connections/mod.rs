@@ -80,6 +80,8 @@ enum Phase {
     Sniffing,
     /// A TLS ClientHello is arriving.
     Hello,
+    /// The network shakes hands with the client.
+    Handshake(Box<crate::Termination>),
     /// Between two exchanges.
     Idle,
     /// A request lies unread until there is memory for it. It has this ticket in the queue.

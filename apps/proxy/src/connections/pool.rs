@@ -1,8 +1,7 @@
 //! Opens connections to instances, and keeps them for further requests.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::SocketAddrV4;
 
 use base::Instant;
 use base::limits::{PROXY_IDLE_MAX, PROXY_IDLE_PER_TARGET_MAX, PROXY_INSTANCE_IDLE_MS};
@@ -103,7 +102,13 @@ impl Connections {
     }
 
     fn connect(&mut self, target: Target, owner: Task, spare: usize, io: &mut Io) -> Option<u32> {
-        let mut id = io.network.connect(target.address);
+        let connect = |io: &mut Io| match target.callee {
+            Some(callee) => {
+                io.network.connect_encrypted(target.address.into(), callee, target.wire)
+            }
+            None => io.network.connect(target.address.into()),
+        };
+        let mut id = connect(io);
         for _ in 0..EVICTIONS_MAX {
             if id.is_some() || self.idle <= spare {
                 break;
@@ -112,7 +117,7 @@ impl Connections {
                 |index: &u32| self.table.get(*index).is_some_and(|connection| connection.is_idle);
             let idle = self.pools.values().flatten().copied().find(is_idle)?;
             self.remove(idle, io);
-            id = io.network.connect(target.address);
+            id = connect(io);
         }
         let phase = match target.wire {
             Wire::Http1 => Phase::Busy(owner),
@@ -164,11 +169,11 @@ impl Connections {
     }
 
     /// Lets the connections to an address in HTTP/1 expire now, or after their exchange.
-    pub(crate) fn retire(&mut self, address: SocketAddr, schedule: &mut Schedule) {
-        let target = Target { address, wire: Wire::Http1 };
+    pub(crate) fn retire(&mut self, address: SocketAddrV4, schedule: &mut Schedule) {
+        let is_meant = |it: Target| (it.address, it.wire) == (address, Wire::Http1);
         for index in self.by_stream.values() {
             let Some(connection) = self.table.get_mut(*index) else { continue };
-            connection.is_retired |= matches!(connection.peer, Peer::Instance(it) if it == target);
+            connection.is_retired |= matches!(connection.peer, Peer::Instance(it) if is_meant(it));
             if connection.is_retired && connection.is_idle {
                 connection.deadline = Instant::ORIGIN;
                 schedule.wake(Task::Connection(*index));
@@ -177,9 +182,10 @@ impl Connections {
     }
 
     /// Lets the pooled connections to an address expire now, or after their streams.
-    pub(crate) fn expire_idle(&mut self, address: SocketAddr, schedule: &mut Schedule) {
-        for wire in [Wire::Http1, Wire::Http2] {
-            for index in self.pools.get(&Target { address, wire }).map_or(&[][..], Vec::as_slice) {
+    pub(crate) fn expire_idle(&mut self, address: SocketAddrV4, schedule: &mut Schedule) {
+        let pools = self.pools.range(Target { address, wire: Wire::Http1, callee: None }..);
+        for (_, pool) in pools.take_while(|(target, _)| target.address == address) {
+            for index in pool {
                 let Some(connection) = self.table.get_mut(*index) else { continue };
                 match &mut connection.phase {
                     Phase::Multiplexed(multiplexed) => multiplexed.codec.go_away(),

@@ -79,6 +79,10 @@ impl Serial {
         !self.input.is_empty()
     }
 
+    pub(super) fn take_input(&mut self) -> Vec<u8> {
+        core::mem::take(&mut self.input)
+    }
+
     pub(super) fn drop_input(&mut self) {
         self.input = Vec::new();
     }

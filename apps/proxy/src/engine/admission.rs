@@ -14,7 +14,8 @@ use crate::connections::{Arrival, Demand, Link, Priority, Release};
 use crate::local::{self, Style};
 use crate::message::{Head, Piece};
 use crate::{
-    Director, Failure, Fields, LocalResponse, Outcome, Plan, Resource, Routing, forwarded,
+    CALLER_FIELD, Client, Director, Failure, Fields, LocalResponse, Origin, Outcome, Plan,
+    Resource, Routing, forwarded,
 };
 
 impl<D: Director> Engine<'_, D> {
@@ -34,23 +35,48 @@ impl<D: Director> Engine<'_, D> {
                 self.run_out_of(Resource::Memory);
                 self.connections.release(link, Release::Abort, &mut self.io);
             }
-            Demand::Request(message) if message.head.method == "CONNECT" => {
+            Demand::Request(mut message) if message.head.method == "CONNECT" => {
+                let (client, _) = self.identify(link, client, Some(&mut message.head.fields));
                 let host = message.head.authority.rsplit_once(':').map(|(host, _)| host);
                 let (request, routing) =
-                    self.director.route_connection(port, host, client, self.io.now);
+                    self.director.route_connection(port, host, &client, self.io.now);
                 self.start(link, Kind::Tunnel, &mut Request::default(), request, routing);
             }
             Demand::Request(mut message) => self.admit_request(link, client, &mut message),
             Demand::Connection(server_name) => {
+                let (client, _) = self.identify(link, client, None);
                 let (request, routing) = self.director.route_connection(
                     port,
                     server_name.as_deref(),
-                    client,
+                    &client,
                     self.io.now,
                 );
                 self.start(link, Kind::Relay, &mut Request::default(), request, routing);
             }
         }
+    }
+
+    /// Who a client is, and whether it uses TLS.
+    #[inline]
+    fn identify(
+        &mut self,
+        link: Link,
+        address: SocketAddr,
+        fields: Option<&mut Fields>,
+    ) -> (Client, bool) {
+        let claimed = fields.and_then(|fields| {
+            let name =
+                str::from_utf8(fields.get(CALLER_FIELD)?).ok().and_then(|it| it.parse().ok());
+            fields.remove(CALLER_FIELD);
+            name
+        });
+        let (caller, is_encrypted) = match self.io.network.origin(self.connections.stream(link)) {
+            Origin::Clear | Origin::Handshaking => (None, false),
+            Origin::Encrypted(proven) => (proven, true),
+            Origin::Region => (claimed, true),
+            Origin::Local => (claimed, false),
+        };
+        (Client { address, caller }, is_encrypted)
     }
 
     fn reject_overloaded(&mut self, link: Link, message: &Request) {
@@ -65,12 +91,16 @@ impl<D: Director> Engine<'_, D> {
             return;
         }
         let head_bytes = message.head.target.len() + message.head.fields.as_lines().len();
-        if let Err(failure) = forwarded::add_hop(message, client.ip(), self.via, self.portion) {
+        let (client, is_encrypted) = self.identify(link, client, Some(&mut message.head.fields));
+        let scheme = if is_encrypted { "https" } else { "http" };
+        if let Err(failure) =
+            forwarded::add_hop(message, (client.address.ip(), scheme), self.via, self.portion)
+        {
             self.totals.loops_total += 1;
             self.respond(link, failure.into(), Style::of(&message.head));
             return;
         }
-        let (request, mut routing) = self.director.route(&mut message.head, client, self.io.now);
+        let (request, mut routing) = self.director.route(&mut message.head, &client, self.io.now);
         if let Routing::Forward { plan, mirrors } = &mut routing
             && let Some(refusal) = self.check_limits(link, head_bytes, plan)
         {

@@ -216,12 +216,12 @@ impl<D: Director> Proxy<D> {
     }
 
     /// Sends no further request on the connections in HTTP/1 that are open to an address, and closes them.
-    pub fn stop_reusing(&mut self, address: SocketAddr) {
+    pub fn stop_reusing(&mut self, address: core::net::SocketAddrV4) {
         self.connections.retire(address, &mut self.schedule);
     }
 
     /// Closes the pooled connections to an address. Requests in progress go on.
-    pub fn close_idle(&mut self, address: SocketAddr) {
+    pub fn close_idle(&mut self, address: core::net::SocketAddrV4) {
         self.connections.expire_idle(address, &mut self.schedule);
     }
 
@@ -378,8 +378,7 @@ impl<D: Director> Engine<'_, D> {
     /// Gives a connection its turn.
     fn serve(&mut self, index: u32) {
         for _ in 0..ARRIVALS_MAX {
-            let port_use = |port| self.director.port_use(port);
-            let Some(arrival) = self.connections.step(index, &mut self.io, &port_use) else {
+            let Some(arrival) = self.connections.step(index, &mut self.io, &*self.director) else {
                 return;
             };
             self.admit(arrival);

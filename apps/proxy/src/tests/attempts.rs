@@ -137,7 +137,7 @@ fn the_newest_idle_connection_is_used_and_the_others_expire() {
     bench.pass(1);
     bench.expect_state(older, PeerState::Finished);
     bench.expect_state(newer, PeerState::Open);
-    bench.proxy.close_idle(instance(0));
+    bench.proxy.close_idle(super::target(0));
     bench.run();
     bench.expect_state(newer, PeerState::Finished);
 }

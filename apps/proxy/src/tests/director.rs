@@ -1,7 +1,5 @@
 //! A director that does what a test has set, and records what it is told.
 
-use core::net::SocketAddr;
-
 use base::{Duration, Instant, Prng};
 
 use super::{TCP_PORT, instance};
@@ -91,7 +89,7 @@ impl Director for Script {
     fn route(
         &mut self,
         head: &mut RequestHead,
-        _: SocketAddr,
+        _: &crate::Client,
         _: Instant,
     ) -> (Ticket, Routing<Ticket>) {
         self.decide(Some(&head.authority))
@@ -101,7 +99,7 @@ impl Director for Script {
         &mut self,
         _: u16,
         server_name: Option<&str>,
-        _: SocketAddr,
+        _: &crate::Client,
         _: Instant,
     ) -> (Ticket, Routing<Ticket>) {
         self.server_names.push(server_name.map(Into::into));
@@ -124,7 +122,14 @@ impl Director for Script {
         if let Some(head) = head.filter(|_| self.numbers_attempts) {
             head.fields.set("attempt", &[b'0' + ticket.begun]);
         }
-        Ok((kind, Target { address: instance(number), wire: self.wires[usize::from(number)] }))
+        Ok((
+            kind,
+            Target {
+                address: super::target(number),
+                wire: self.wires[usize::from(number)],
+                callee: None,
+            },
+        ))
     }
 
     fn handle_response(

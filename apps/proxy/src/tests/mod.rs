@@ -35,7 +35,11 @@ const HOP: &str = "x-forwarded-for: 10.0.0.9\r\nforwarded: for=10.0.0.9;proto=ht
 const COMPLETED: AttemptOutcome = AttemptOutcome::Completed { grpc_status: None };
 
 fn instance(number: u8) -> SocketAddr {
-    SocketAddr::from(([10, 0, 1, number], 3_000))
+    target(number).into()
+}
+
+fn target(number: u8) -> core::net::SocketAddrV4 {
+    core::net::SocketAddrV4::new([10, 0, 1, number].into(), 3_000)
 }
 
 fn get_with(fields: &str) -> String {

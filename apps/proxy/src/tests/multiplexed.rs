@@ -224,7 +224,7 @@ fn a_cancelled_stream_is_cancelled_at_the_instance() {
     bench.talk(&mut [&mut client, &mut server]);
     assert_eq!(server.resets, [(server.inbox[0].0, ErrorCode::CANCEL)]);
     bench.expect_attempts(&[(First, Cancelled)]);
-    bench.proxy.close_idle(instance(0));
+    bench.proxy.close_idle(super::target(0));
     bench.talk(&mut [&mut server]);
     bench.talk(&mut [&mut server]);
     bench.expect_state(server.id, PeerState::Finished);

@@ -190,7 +190,7 @@ impl World {
             (1, Some(id)) => self.bench.network.finish(id),
             (2, _) => self.bench.network.listen(instance(self.prng.below(2) as u8), listener),
             (3, _) => self.bench.pass(self.prng.below(3_000)),
-            (4, _) => self.bench.proxy.close_idle(instance(0)),
+            (4, _) => self.bench.proxy.close_idle(super::target(0)),
             (5, _) => self.bench.network.streams_max = self.prng.between(2, 40) as usize,
             _ => {}
         }

@@ -248,6 +248,7 @@ impl Clients {
                 self.pages.forget(socket, &client);
             }
             Some(Client::Service { service, opening, is_outgoing }) => {
+                self.encryption.identities.forget(socket);
                 self.outgoing -= usize::from(is_outgoing);
                 self.shares.opened[index_of(service)] -= usize::from(is_outgoing);
                 self.stream_news.push((socket, service, StreamNews::of_closed(opening)));

@@ -14,6 +14,7 @@ use net::host::{HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
 use tls::{Name, Server, Session};
 
+use super::identities::Identities;
 use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::statistics::TlsCounts;
 
@@ -33,6 +34,7 @@ pub(super) struct Encryption {
     issuer: Option<Issuer>,
     /// It is made for the first client, and again when it is out of date.
     server: Option<(Server, Vec<Name>)>,
+    pub(super) identities: Identities,
     /// The names of this node beside the addresses of its NICs.
     hosts: Vec<String>,
     /// The date at which the node's clock began, in milliseconds since 1970.
@@ -66,7 +68,17 @@ impl Encryption {
         steps < STEPS_PER_TURN
     }
 
-    fn accept(&mut self, stacks: &[(service::Nic, HostStack)], now: Instant) -> Option<Session> {
+    /// The date in seconds since 1970. What is out of date then is dropped.
+    fn renew(&mut self, now: Instant) -> u64 {
+        let date = self.origin_unix_ms.saturating_add(now.as_millis()) / 1_000;
+        if self.issuer.as_mut().is_some_and(|it| it.begins_period(date)) {
+            self.server = None;
+            self.identities.expire();
+        }
+        date
+    }
+
+    fn accept(&mut self, stacks: &[(service::Nic, HostStack)]) -> Option<Session> {
         let issuer = self.issuer.as_mut()?;
         let name =
             |host: &str| host.parse().map_or_else(|_| Name::Host(host.into()), Name::Address);
@@ -74,9 +86,7 @@ impl Encryption {
         let mut names =
             Vec::from_iter(fixed.chain(self.hosts.iter().map(String::as_str)).map(name));
         names.extend(stacks.iter().filter_map(|(_, stack)| stack.address()).map(Name::Address));
-        let is_over =
-            issuer.begins_period(self.origin_unix_ms.saturating_add(now.as_millis()) / 1_000);
-        self.server.take_if(|(_, own)| is_over || *own != names);
+        self.server.take_if(|(_, own)| *own != names);
         let (server, _) = self.server.get_or_insert_with(|| {
             // Browsers offer both, and the port takes only gRPC with HTTP/2.
             (Server::new(issuer.identity(&names), issuer.owned(), &["http/1.1", "h2"], &[]), names)
@@ -193,14 +203,25 @@ impl Clients {
                     return None;
                 }
                 Need::Session => self.start_session(socket, now)?,
-                Need::Handshake => self.shake_hands(socket, kv)?,
+                Need::Handshake => self.shake_hands(socket, kv, now)?,
             }
             need = stack_mut(&mut self.stacks, nic)?.prepare(id);
         }
     }
 
     fn start_session(&mut self, (nic, id): ConnectionKey, now: Instant) -> Option<()> {
-        let session = self.encryption.accept(&self.stacks, now);
+        let encryption = &mut self.encryption;
+        encryption.renew(now);
+        let greeting = encryption.identities.greetings.remove(&(nic, id));
+        // For a service, this step may have issued a certificate.
+        encryption.turn.1 -= usize::from(greeting.is_none());
+        let session = match greeting {
+            Some(it) => encryption
+                .issuer
+                .as_mut()
+                .and_then(|issuer| encryption.identities.accept((nic, id), it, issuer)),
+            None => encryption.accept(&self.stacks),
+        };
         let stack = stack_mut(&mut self.stacks, nic)?;
         let Some(session) = session else {
             stack.send(id, NO_TLS);
@@ -208,22 +229,51 @@ impl Clients {
             return None;
         };
         stack.start_tls(id, session);
-        self.encryption.turn.1 -= 1;
         self.encryption.deadlines.push_back((now + HANDSHAKE_MAX, (nic, id)));
         Some(())
     }
 
-    fn shake_hands(&mut self, (nic, id): ConnectionKey, kv: &mut KvService) -> Option<()> {
+    /// The session for a connection that a service opens, if there is memory for it.
+    pub(super) fn begin_session(
+        &mut self,
+        wanted: (&service::Callee, &'static [&'static str]),
+        now: Instant,
+    ) -> Option<Session> {
+        let date = self.share_session_room().then(|| self.encryption.renew(now))?;
+        self.encryption.identities.connect(wanted, self.encryption.issuer.as_mut()?, date)
+    }
+
+    fn shake_hands(
+        &mut self,
+        (nic, id): ConnectionKey,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<()> {
         let stack = stack_mut(&mut self.stacks, nic)?;
         let was_shaking = stack.session(id)?.is_handshaking();
-        stack.shake_hands(id).map_err(|_| self.encryption.counts.failed += 1).ok()?;
+        if stack.shake_hands(id).is_err() {
+            self.encryption.counts.failed += 1;
+            if matches!(
+                self.connections.get(&(nic, id))?,
+                Client::Service { is_outgoing: true, .. }
+            ) {
+                stack.abort(id);
+            }
+            return None;
+        }
         let session = stack.session(id)?;
         if was_shaking && !session.is_handshaking() {
             self.encryption.counts.established += 1;
             match self.connections.get(&(nic, id))? {
                 Client::Resp(client, _) => kv.handle_encrypted(*client, session.fingerprint()),
                 Client::Http(_) => {}
-                Client::Service { .. } => return Some(()),
+                Client::Service { .. } => {
+                    let (chain, date) = (stack.take_peer(id), self.encryption.renew(now));
+                    let Encryption { identities, issuer, .. } = &mut self.encryption;
+                    identities.conclude((nic, id), &chain, issuer.as_mut()?, date);
+                    self.note_connected((nic, id));
+                    return Some(());
+                }
             }
             stack.take_peer(id);
         }

@@ -6,8 +6,8 @@ use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 use service::{
-    Carrier, Datagram, Definition, ErrorCode, Event, Nic, Outcome, Room, ServiceError, Stream,
-    StreamId, StreamNews, Streams, Ticket,
+    Callee, Carrier, Datagram, Definition, ErrorCode, Event, Greeting, Nic, Outcome, Peer, Room,
+    ServiceError, Stream, StreamId, StreamNews, Streams, Ticket,
 };
 
 use super::{Client, Clients, ConnectionKey, stack_mut};
@@ -82,7 +82,11 @@ impl Clients {
         services: &mut Services,
         now: Instant,
     ) {
-        services.notify(service.messages, Event::Relay(&mut Lent { clients: self, service }), now);
+        services.notify(
+            service.messages,
+            Event::Relay(&mut Lent { clients: self, service, now }),
+            now,
+        );
     }
 
     /// An outgoing connection is established.
@@ -174,6 +178,7 @@ fn tell(
 struct Lent<'a> {
     clients: &'a mut Clients,
     service: &'static Definition,
+    now: Instant,
 }
 
 impl Lent<'_> {
@@ -208,6 +213,41 @@ impl Streams for Lent<'_> {
 
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
         self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
+    }
+
+    fn connect_encrypted(
+        &mut self,
+        to: SocketAddr,
+        callee: &Callee,
+        protocols: &'static [&'static str],
+    ) -> Option<StreamId> {
+        let id = self.connect(to)?;
+        match (!id.is_local())
+            .then(|| self.clients.begin_session((callee, protocols), self.now))
+            .flatten()
+        {
+            Some(session) => stack_mut(&mut self.clients.stacks, id.0)?.start_tls(id.1, session),
+            None => {
+                self.get(id).abort();
+                return None;
+            }
+        }
+        Some(id)
+    }
+
+    fn accept_encrypted(&mut self, id: StreamId, greeting: Greeting) {
+        let socket = (id.0, id.1);
+        if id.is_local() || !self.clients.connections.contains_key(&socket) {
+            return self.get(id).abort();
+        }
+        let identities = &mut self.clients.encryption.identities;
+        identities.greetings.insert(socket, greeting);
+        identities.peers.insert(socket, Peer::Handshaking);
+        self.clients.touched.insert(socket);
+    }
+
+    fn peer(&self, id: StreamId) -> Option<Peer> {
+        self.clients.encryption.identities.peers.get(&(id.0, id.1)).cloned()
     }
 
     fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId> {

@@ -6,7 +6,7 @@ use base::limits::SCHED_PORTS_MAX;
 use sched::Epoch;
 
 /// The first byte of the addresses of replicas. No network routes it (RFC 1112).
-pub const REPLICA_NETWORK: u8 = 240;
+pub const REPLICA_NETWORK: u8 = mesh::REPLICA_NETWORK;
 /// So many bits of a replica's first epoch are in its IP address. The rest is in its ports.
 const IP_BITS: u32 = 24;
 const LISTENERS: u64 = SCHED_PORTS_MAX as u64;

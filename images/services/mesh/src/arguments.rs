@@ -31,10 +31,13 @@ pub(super) fn of_explain(request: &http::Request, _: &str) -> RouteArguments {
         match parameter {
             ("method", Some(method)) => words[0] = method.into(),
             ("url", Some(url)) => words[1] = url.into(),
+            ("caller", Some(name)) => {
+                words.push(alloc::format!("{}:{name}", proxy::CALLER_FIELD).into())
+            }
             ("header", Some(header)) => words.push(header.into()),
             _ => {
                 return Err(invalid(
-                    "the parameters are url=URL, method=METHOD and header=NAME:VALUE",
+                    "the parameters are url=URL, method=METHOD, caller=SERVICE and header=NAME:VALUE",
                 ));
             }
         }
@@ -50,7 +53,9 @@ pub(super) fn explained(words: &[Bytes]) -> Result<RequestHead, ServiceError> {
     let url = text(1).filter(|url| !url.is_empty() && url.bytes().all(|it| it.is_ascii_graphic()));
     let url = url.ok_or_else(|| invalid("expected a URL such as http://orders/cart"))?;
     if url.starts_with("https://") {
-        return Err(invalid("expected http://, because nodes cannot see the requests within TLS"));
+        return Err(invalid(
+            "expected http://; a request whose TLS the nodes end takes the same way",
+        ));
     }
     let url = url.strip_prefix("http://").unwrap_or(url);
     let (authority, target) = url.split_at(url.find(['/', '?']).unwrap_or(url.len()));

@@ -57,7 +57,7 @@ impl MeshService {
             Call::Remove((service, id)) => Command::DeleteInstance { service, id },
             Call::DeleteIfUnused(name) => Command::DeleteUnusedService { name },
             Call::StopReusing(address) => {
-                self.proxy_mut().stop_reusing(address.into());
+                self.proxy_mut().stop_reusing(address);
                 return self.conclude(request, Ok(Some(Response::DONE)));
             }
             Call::SetProxyDraining(is_draining) => {

@@ -44,7 +44,15 @@ pub(super) fn show(
         .with("table", table)
         .with("rule", routing.winner.as_ref().map(Value::text));
     let record = with_routing(record, &routing).with("spill_over", regions::shares(&spill_over));
+    let caller = head.fields.get(proxy::CALLER_FIELD).and_then(|it| str::from_utf8(it).ok());
+    let access =
+        balancing.as_ref().and_then(|(service, _)| Some(service.callers.as_ref()?.admit(caller)));
+    let who = caller.unwrap_or("a client without an identity");
+    let record = record.with("access", access.map(|it| Value::text(format!("{who} is {it}"))));
     let record = match (&balancing, &routing.action) {
+        _ if access.is_some_and(|it| !it.is_allowed) => {
+            record.with("choice", "none: the status would be 403")
+        }
         (Some((service, preview)), _) => {
             let is_remote = !spill_over.is_empty() && service.balancer.capacity(now).share() == 0;
             let choice = if is_remote { "another region".into() } else { choice(preview) };

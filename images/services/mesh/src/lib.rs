@@ -6,6 +6,7 @@ extern crate alloc;
 
 mod arguments;
 mod budget;
+mod callees;
 mod calls;
 mod changes;
 mod definition;
@@ -32,7 +33,7 @@ use base::{Duration, Instant, LiteMap};
 use bytes::Bytes;
 use log::Level;
 use mesh::balancer::Locality;
-use mesh::registry::{encode_result, extension_of};
+use mesh::registry::{encode_result, extension_of, has_identity};
 use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
 use service::{
@@ -71,6 +72,7 @@ struct MeshService {
     director: Traced,
     proxy: Proxy<Traced>,
     budget: Budget,
+    callees: callees::Callees,
     resolver: dns::Resolver,
     zone: Zone,
     /// The oldest first.
@@ -117,6 +119,7 @@ impl MeshService {
             ),
             proxy,
             budget,
+            callees: callees::Callees::default(),
             resolver: dns::Resolver::new(start.resolvers, entropy),
             zone: Zone::new(start),
             shortages: Vec::new(),
@@ -171,7 +174,7 @@ impl MeshService {
                 let body = request.take_body();
                 self.proxy_mut().start_local_with_body(Traced::untraced(*request), head, body, plan)
             }
-            Output::Disconnect(address) => self.proxy_mut().close_idle(address.socket().into()),
+            Output::Disconnect(address) => self.proxy_mut().close_idle(address.socket()),
             Output::Synchronized => self.handle_synchronized(),
             Output::Renewed { token, renewal } => self.handle_renewed(RequestId(token), renewal),
             Output::Drained { token, verdict } => self.handle_drained(RequestId(token), verdict),
@@ -359,7 +362,8 @@ impl Service for MeshService {
             }
             Event::Closed(id) => self.proxy_mut().handle_closed(proxy_id(id)),
             Event::Relay(streams) => {
-                self.proxy.work(&mut Tcp(streams), &mut self.director, now);
+                self.callees.update(self.director.mesh.registry());
+                self.proxy.work(&mut Tcp(streams, &self.callees), &mut self.director, now);
                 (self.is_dirty, self.has_relayed, self.is_relay_due) = (true, true, false);
                 self.director.label_streams(streams);
                 self.collect_shortages(now);
@@ -444,7 +448,8 @@ impl StateMachine for MeshService {
     }
 
     fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        extension_of(command).filter(|_| version < VERSION)
+        let since = if has_identity(command) { security::VERSION } else { VERSION };
+        extension_of(command).filter(|_| version < since)
     }
 
     fn save(&self) -> Bytes {

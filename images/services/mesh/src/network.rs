@@ -2,14 +2,16 @@
 
 use core::net::SocketAddr;
 
-use proxy::Network;
-use service::{Stream, StreamId, Streams};
+use proxy::{Network, Origin, Termination, Wire};
+use service::{Greeting, Peer, Stream, StreamId, Streams};
+
+use crate::callees::Callees;
 
 // The mesh does not depend on the network stack, so it has its own copy of the address.
 const _: () =
     assert!(mesh::config::Address::HOST.to_bits() == net::addresses::GATEWAY_IP.to_bits());
 
-pub(super) struct Tcp<'a>(pub(super) &'a mut dyn Streams);
+pub(super) struct Tcp<'a>(pub(super) &'a mut dyn Streams, pub(super) &'a Callees);
 
 pub(super) fn proxy_id(id: StreamId) -> proxy::StreamId {
     proxy::StreamId(id.to_number())
@@ -24,6 +26,39 @@ impl Tcp<'_> {
 impl Network for Tcp<'_> {
     fn connect(&mut self, to: SocketAddr) -> Option<proxy::StreamId> {
         self.0.connect(to).map(proxy_id)
+    }
+
+    fn connect_encrypted(
+        &mut self,
+        to: SocketAddr,
+        callee: proxy::Callee,
+        wire: Wire,
+    ) -> Option<proxy::StreamId> {
+        let protocols: &[_] = if wire == Wire::Http2 { &["h2"] } else { &[] };
+        self.0.connect_encrypted(to, self.1.get(callee)?, protocols).map(proxy_id)
+    }
+
+    fn accept_encrypted(&mut self, id: proxy::StreamId, hello: &[u8], termination: &Termination) {
+        let greeting = Greeting {
+            hello: hello.into(),
+            host: termination.host.clone(),
+            protocols: if termination.is_http { &["h2", "http/1.1"] } else { &[] },
+            regions: self.1.regions.clone(),
+        };
+        self.0.accept_encrypted(StreamId::from_number(id.0), greeting);
+    }
+
+    #[inline]
+    fn origin(&self, id: proxy::StreamId) -> Origin {
+        let id = StreamId::from_number(id.0);
+        match self.0.peer(id) {
+            None if id.is_local() => Origin::Local,
+            None => Origin::Clear,
+            Some(Peer::Handshaking) => Origin::Handshaking,
+            Some(Peer::Stranger) => Origin::Encrypted(None),
+            Some(Peer::Service(name)) => Origin::Encrypted(Some(name)),
+            Some(Peer::Region) => Origin::Region,
+        }
     }
 
     fn receive(&mut self, id: proxy::StreamId, take: &mut dyn FnMut(&[u8]) -> usize) {

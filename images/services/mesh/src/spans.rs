@@ -224,10 +224,14 @@ impl Director for Traced {
         self.mesh.port_use(port)
     }
 
+    fn termination(&self, port: u16, server_name: Option<&str>) -> Option<proxy::Termination> {
+        self.mesh.termination(port, server_name)
+    }
+
     fn route(
         &mut self,
         head: &mut RequestHead,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         // A rule may rewrite the head.
@@ -239,7 +243,7 @@ impl Director for Traced {
         let routed = self.mesh.route(head, client, now);
         let spans = asked
             .filter(|_| !routed.0.is_internal())
-            .map(|asked| self.start(&routed.0, asked, Some(head), client, now));
+            .map(|asked| self.start(&routed.0, asked, Some(head), client.address, now));
         with_spans(routed, spans)
     }
 
@@ -247,13 +251,13 @@ impl Director for Traced {
         &mut self,
         port: u16,
         server_name: Option<&str>,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let routed = self.mesh.route_connection(port, server_name, client, now);
         let asked =
             self.probe.get().is_on().then(|| Excerpt::new(&["", server_name.unwrap_or_default()]));
-        let spans = asked.map(|asked| self.start(&routed.0, asked, None, client, now));
+        let spans = asked.map(|asked| self.start(&routed.0, asked, None, client.address, now));
         with_spans(routed, spans)
     }
 

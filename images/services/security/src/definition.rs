@@ -15,7 +15,7 @@ use wire::ServiceId;
 use crate::Security;
 
 /// The version of the cluster that introduced users.
-pub const VERSION: u32 = 9;
+pub const VERSION: u32 = security::VERSION;
 
 /// Its state machine.
 pub const MACHINE: StateMachineId = StateMachineId(5);
@@ -77,6 +77,7 @@ pub const DEFINITION: Definition = Definition {
             parameters(request, &["after"])
         }),
         item("GET", "/v1/security/refusals", "refusals"),
+        item("POST", "/v1/identities/NAME", "identity").needing(Permission::ANY),
         item("GET", "/v1/users", "users"),
         item("GET", "/v1/users/NAME", "user.get"),
         Route::new("PUT", "/v1/users/NAME", "user.put", |request, name| {

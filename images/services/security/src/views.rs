@@ -3,10 +3,10 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use acl::{Credential, User};
+use acl::{Area, Caller, Credential, User};
 use base::Instant;
 use service::query::number;
-use service::{Request, Response, ServiceError};
+use service::{Request, Response, ServiceError, forbidden, invalid};
 use shell::{Listing, Record, Report, Value};
 
 use crate::changes::text;
@@ -27,6 +27,7 @@ impl Security {
                 let pem: String = issuer.anchors().iter().map(tls::Certificate::to_pem).collect();
                 return Ok(Response::Data(pem.trim_end().to_string().into()));
             }
+            "identity" => return self.issue(&text(&first), &request.caller, now),
             "users" => users(state.policy.users().iter().map(|it| &**it)),
             "user.get" => match state.policy.named(&text(&first)) {
                 Some(user) => {
@@ -54,6 +55,30 @@ impl Security {
             _ => return self.answer_redis(request, now),
         };
         Ok(Response::Report(Report::Listing(listing)))
+    }
+
+    /// The identity of a service is for the user with its name, and for those who manage security.
+    fn issue(
+        &mut self,
+        name: &str,
+        caller: &Caller,
+        now: Instant,
+    ) -> Result<Response, ServiceError> {
+        let is_own = !caller.is_anonymous() && caller.name() == name;
+        if !self.state.policy.honours(caller.grant)
+            || !is_own && caller.check(&Area::Security.change()).is_err()
+        {
+            return Err(forbidden(
+                "a user only gets the identity of the service with its own name",
+            ));
+        }
+        let (service, date) = (name.parse().map_err(invalid)?, self.unix_seconds(now));
+        let (_, issuer) = self.keys.as_mut().ok_or(NO_KEY)?;
+        let uri = issuer.uri(&[security::SERVICE_PATH, name].concat());
+        Ok(Record::default()
+            .with("uri", Value::text(uri))
+            .with("pem", Value::text(issuer.issue_for(&service, date)))
+            .into())
     }
 
     fn status(&self) -> Record {

@@ -1,6 +1,7 @@
 //! The commands that keep strangers out of a cluster. They always talk to it with TLS.
 
 mod authority;
+mod identity;
 mod lock;
 mod proxy;
 mod stores;
@@ -47,6 +48,11 @@ pub(crate) enum Command {
     /// After 'rotate', clients may trust the old authority or the new one. Give them the new file, and then
     /// 'retire' the old authority.
     Ca(authority::Request),
+    /// Write a certificate and a key by which a program outside the cluster is a service of the mesh
+    ///
+    /// Callers need it for the rules in 'callers', and instances for 'instance_tls'. A user gets the identity
+    /// with its own name.
+    Identity(identity::Options),
     /// List and verify the latest changes of users, secrets and members
     AuditTrail(trail::Options),
 }
@@ -59,6 +65,7 @@ impl Command {
             Self::Secret(request) => request.run(folder, stores::SECRETS),
             Self::Certificate(request) => request.run(folder, stores::CERTIFICATES),
             Self::Ca(request) => request.run(&Cluster::connect(folder)?),
+            Self::Identity(options) => options.run(folder),
             Self::AuditTrail(options) => trail::show(&Cluster::connect(folder)?, &options),
         }
     }

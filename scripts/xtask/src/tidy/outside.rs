@@ -28,6 +28,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("miniz_oxide", "net"),
     ("litemap", "base"),
     ("p256", "tls"),
+    ("poly1305", "crypto"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),

@@ -266,6 +266,8 @@ pub const ALL: &[Test] = &[
     default("mesh", 180, mesh::serves),
     full("mesh-failures", 180, mesh::failures::hidden),
     full("mesh-regions", 90, mesh::regions::spill_over),
+    default("mesh-identity", 120, mesh::identity::callers),
+    full("mesh-regions-tls", 120, mesh::identity::regions),
     full("mesh-smallest", 90, mesh::smallest::serves),
     full("apps-requests", 180, |world| mesh::applications::run(world, "requests")),
     full("apps-frames", 120, |world| mesh::applications::run(world, "frames")),

@@ -58,7 +58,7 @@ fn the_messages_are_those_of_noise() {
     let all = [&messages.concat()[..], &one.sending.encrypt(1, b"", &mut [])].concat();
     assert_eq!(
         crate::Digest::of(&all).to_string(),
-        "e0ad895a0cd06d8d240a3c7291efce7335e3ff332e96872dfd6d6a28de25592a"
+        "57a5df0e224bf5159dc32ee7a84b791ef4b56f7f023ca7826a7bdcd0a6e8b672"
     );
 }
 

@@ -125,7 +125,7 @@ impl World {
 
     /// A request arrives at a node. An instance responds with its port in the field `port`.
     fn send(&mut self, node: usize, mut head: RequestHead) -> ResponseHead {
-        match self.nodes[node].route(&mut head, CLIENT, self.now) {
+        match self.nodes[node].route(&mut head, &CLIENT.into(), self.now) {
             (request, Routing::Forward { .. }) => self.forward(node, request, head),
             (request, Routing::Respond(local)) => self.refuse(node, request, local),
         }

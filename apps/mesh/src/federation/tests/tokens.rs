@@ -115,8 +115,12 @@ fn a_spilled_request_has_its_deadline_and_the_settings_of_its_service_but_no_def
     let mut world = World::federated(&[orders(&[11]), orders(&[12])]);
     let mut head = marked(&token_of(&world, 1));
     let limits = |world: &mut World, mut head: RequestHead| {
-        let routed =
-            proxy::Director::route(&mut world.nodes[0], &mut head, super::CLIENT, world.now);
+        let routed = proxy::Director::route(
+            &mut world.nodes[0],
+            &mut head,
+            &super::CLIENT.into(),
+            world.now,
+        );
         let proxy::Routing::Forward { plan, .. } = routed.1 else { panic!("not forwarded") };
         [plan.timeout, plan.idle_timeout, plan.call_timeout].map(|it| it.map(|it| it.as_millis()))
     };

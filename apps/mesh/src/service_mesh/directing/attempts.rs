@@ -103,7 +103,9 @@ impl ServiceMesh {
             .and_then(|it| it.choose(delivery.attempts == 0, hash, now));
         delivery.tried[delivery.attempts % MESH_TRIED_MAX] = lease.key();
         delivery.attempts += 1;
-        let target = Target { address: resolved.unwrap_or(lease.address()).socket().into(), wire };
+        let address = resolved.unwrap_or(lease.address());
+        let callee = crate::service_mesh::identity::callee_at(self.hosts[slot].callee, address);
+        let target = Target { address: address.socket(), wire, callee };
         Ok((Attempt { lease: Some(lease), resolved, ..Attempt::default() }, target))
     }
 

@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use base::limits::MESH_TRIED_MAX;
 use base::{Instant, Prng};
@@ -30,6 +29,7 @@ impl ServiceMesh {
             && let Some(marker) = Marker::take(head)
         {
             marker.restore_host(head);
+            head.fields.remove(proxy::CALLER_FIELD);
         }
         let host = delivery.service.map(|slot| &self.hosts[slot]);
         let balancer = host.map(|host| &host.balancer);
@@ -58,7 +58,11 @@ impl ServiceMesh {
             self.federation.choose(service, relief, &mut prng, now).ok_or(Failure::NoInstance)?;
         Marker::put(head, &selection.service, self.registry.token());
         delivery.has_spilled = true;
-        let target = Target { address: address.socket().into(), wire: wire_of(Some(protocol)) };
+        let callee = self.federation.callee_at(address);
+        if let Some(caller) = delivery.caller.as_ref().filter(|_| callee.is_some()) {
+            head.fields.set(proxy::CALLER_FIELD, caller.as_str().as_bytes());
+        }
+        let target = Target { address: address.socket(), wire: wire_of(Some(protocol)), callee };
         Ok((Attempt { entrance: Some(address), ..Attempt::default() }, target))
     }
 
@@ -96,7 +100,7 @@ impl ServiceMesh {
         host: Option<Slot>,
         marker: Marker,
         head: &mut RequestHead,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let is_http =
@@ -113,10 +117,9 @@ impl ServiceMesh {
         marker.restore_host(head);
         let (delivery, plan) =
             self.begin_delivery(&selection, (host, None), (Some(head), client), now);
-        (
-            Request(Purpose::Spilled(selection, delivery)),
-            Routing::Forward { plan, mirrors: Vec::new() },
-        )
+        let forward = Routing::Forward { plan, mirrors: Vec::new() };
+        let routing = self.refusal(delivery.service, client).map_or(forward, Routing::Respond);
+        (Request(Purpose::Spilled(selection, delivery)), routing)
     }
 
     /// The host for a service that only other regions have. It is created by its first request, so that

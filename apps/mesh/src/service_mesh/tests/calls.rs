@@ -64,7 +64,7 @@ fn a_rule_overrides_its_service_and_defaults_are_only_for_http() {
     for (policy, idle) in [(unset, -1), (set, 7)] {
         let Node { mut mesh, now, .. } = node(policy, unset);
         let (_, Routing::Forward { plan, .. }) =
-            mesh.route_connection(8080, Some("web"), CLIENT, now)
+            mesh.route_connection(8080, Some("web"), &CLIENT.into(), now)
         else {
             panic!("not forwarded")
         };

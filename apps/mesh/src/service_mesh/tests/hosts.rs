@@ -37,8 +37,8 @@ fn the_exact_name_wins_and_then_the_longest_suffix() {
         ("shop.example.com:x", None),
     ] {
         let requests = [
-            mesh.route(&mut get(authority), CLIENT, now).0,
-            mesh.route_connection(8080, Some(authority), CLIENT, now).0,
+            mesh.route(&mut get(authority), &CLIENT.into(), now).0,
+            mesh.route_connection(8080, Some(authority), &CLIENT.into(), now).0,
         ];
         for request in &requests {
             assert_eq!(mesh.name_of(request).map(|it| it.as_str()), expected, "{authority}");
@@ -46,7 +46,7 @@ fn the_exact_name_wins_and_then_the_longest_suffix() {
         let explained = mesh.explain(&get(authority), CLIENT, now);
         assert_eq!(explained.as_ref().map(|it| it.host.as_str()), expected);
     }
-    let tls = mesh.route_connection(8080, Some("web.example.org"), CLIENT, now).0;
+    let tls = mesh.route_connection(8080, Some("web.example.org"), &CLIENT.into(), now).0;
     assert_eq!(mesh.name_of(&tls).unwrap().as_str(), "web", "the first label is the fallback");
     assert!(mesh.explain(&get("web.example.org"), CLIENT, now).is_none());
 }

@@ -71,7 +71,7 @@ impl Node {
     }
 
     fn route(&mut self, head: &mut RequestHead) -> (Request, Plan) {
-        match self.mesh.route(head, CLIENT, self.now) {
+        match self.mesh.route(head, &CLIENT.into(), self.now) {
             (request, Routing::Forward { plan, .. }) => (request, plan),
             (_, Routing::Respond(response)) => panic!("{response:?}"),
         }
@@ -93,7 +93,7 @@ impl Node {
     fn deliver(&mut self, mut request: Request, dead: &[u8]) -> Option<u8> {
         let (mesh, now, mut kind) = (&mut self.mesh, self.now, AttemptKind::First);
         while let Ok((mut attempt, target)) = mesh.begin_attempt(&mut request, kind, None, now) {
-            let SocketAddr::V4(address) = target.address else { panic!("{target:?}") };
+            let address = target.address;
             let [.., last] = address.ip().octets();
             if !dead.contains(&last) {
                 mesh.handle_response(&mut request, &mut attempt, &mut ok(), now);

@@ -103,8 +103,9 @@ fn every_route_needs_a_user_and_its_permission() {
             ["", PASSWORD].map(|it| world.call_as(it, &format!("{method} {filled}{query}"), body));
         let expected = match path {
             "/" | "/healthz" | "/livez" | "/readyz" => [200, 200],
+            "/v1/identities/NAME" => [401, 403],
             "/v1/shell" if shop.body.contains("permission") => [401, 400],
-"/v1/console" | "/v1/security/ca" | "/v1/kv" => [401, 200],
+            "/v1/console" | "/v1/security/ca" | "/v1/kv" => [401, 200],
             "/v1/events" if shop.body.contains(r#""status":403"#) => [401, 200],
             _ => [401, 403],
         };
@@ -143,11 +144,12 @@ fn a_reader_of_all_reports_sees_no_key_and_changes_nothing() {
             "{line}: {body}"
         );
     }
-    let log = world.administer("GET /v1/raft/log?limit=3", "");
-    assert_eq!(
-        world.administer("GET /v1/raft/status", "")["last_index"],
-        revision["last_index"],
-        "{log}"
-    );
+    let log = world.administer("GET /v1/raft/log?limit=100", "");
+    let mut later = log
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["index"].as_u64() > revision["last_index"].as_u64());
+    assert!(later.all(|it| it["summary"] == "time passes"), "{log}");
     assert_untouched(&mut world);
 }

@@ -164,9 +164,10 @@ impl Call {
         self.from = Some(from);
         probe.get().calls.push(ProgramCall { from, parent: self.parent, onward: None });
         // It fits the smallest buffer, and so does the head of an answer that accepts it.
-        streams
-            .get(id)
-            .send(format!("CONNECT {service}:1 HTTP/1.1\r\nHost: {service}\r\n\r\n").as_bytes());
+        let (field, caller) = (proxy::CALLER_FIELD, &run.assignment.replica.container);
+        let head =
+            format!("CONNECT {service}:1 HTTP/1.1\r\nHost: {service}\r\n{field}: {caller}\r\n\r\n");
+        streams.get(id).send(head.as_bytes());
         None
     }
 }

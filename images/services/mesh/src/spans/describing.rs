@@ -258,7 +258,7 @@ impl RequestSpans {
 
     #[cold]
     fn describe_try(&self, number: usize, tried: &Try, decisions: Decisions<'_>) -> Description {
-        let (mut span, Target { address, wire }) = (Description::default(), tried.target);
+        let (mut span, Target { address, wire, .. }) = (Description::default(), tried.target);
         let rewritten = Some(self.asked.get(REWRITTEN_TARGET)).filter(|it| !it.is_empty());
         let (path, query) = split(rewritten.unwrap_or(self.asked.get(TARGET)));
         match self.protocol {

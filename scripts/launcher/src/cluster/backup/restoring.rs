@@ -24,7 +24,7 @@ use crate::{clock, interrupt, script};
 /// Beside the folders of clusters. It is not a valid name of one.
 const STAGING: &str = ".restoring";
 /// So much of a machine's memory is not heap, at most.
-const NOT_HEAP_BYTES: usize = 10_752 << 10;
+const NOT_HEAP_BYTES: usize = 11_520 << 10;
 
 pub(super) const NOT_SIGNED: &str = "this backup of a locked cluster, or of one with secrets, was decrypted by another \
     program; restore the encrypted file, which has the signature";

@@ -198,19 +198,19 @@ impl Director for Observer {
     fn route(
         &mut self,
         head: &mut RequestHead,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let routed = self.mesh.route(head, client, now);
         let (request, routing) = self.observe(routed);
-        (Request { is_spilled: client.port() == ENTRANCE_PORT, ..request }, routing)
+        (Request { is_spilled: client.address.port() == ENTRANCE_PORT, ..request }, routing)
     }
 
     fn route_connection(
         &mut self,
         port: u16,
         server_name: Option<&str>,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let routed = self.mesh.route_connection(port, server_name, client, now);
@@ -241,7 +241,7 @@ impl Director for Observer {
         match (target.address.port(), head) {
             _ if request.inner.is_internal() => {}
             (ENTRANCE_PORT, Some(head)) => self.check_spill(request, &head.authority, kind, now),
-            _ => subject = Some(self.begin(target.address, kind, now)),
+            _ => subject = Some(self.begin(target.address.into(), kind, now)),
         }
         Ok((Attempt { inner, subject, is_tunnel: false }, target))
     }

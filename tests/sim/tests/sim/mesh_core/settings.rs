@@ -136,7 +136,7 @@ fn rule(service: &str, context: &mut Context) -> Value {
 pub fn region(addresses: &[SocketAddr]) -> Command {
     let addresses =
         addresses.iter().filter_map(|address| plain_instance(*address).address.fixed()).collect();
-    Command::PutRegion { name: name(OTHER_REGION), region: Region { addresses } }
+    Command::PutRegion { name: name(OTHER_REGION), region: Region { addresses, ca: None } }
 }
 
 pub fn canary() -> Command {

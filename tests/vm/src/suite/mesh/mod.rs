@@ -2,6 +2,7 @@
 
 pub mod applications;
 pub mod failures;
+pub mod identity;
 pub mod load;
 pub mod regions;
 mod registry;

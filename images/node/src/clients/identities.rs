@@ -1,0 +1,135 @@
+//! TLS on the connections of services: certificates for their host names, and the identities of their peers.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use security::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
+use service::{Callee, Greeting, Peer};
+use tls::{Certificate, Client, Expected, Identity, Name, Server, Session};
+
+use super::ConnectionKey;
+
+/// Certificates are kept for so many host names.
+const SERVERS_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Identities {
+    /// Handshakes that wait for their first step.
+    pub(super) greetings: BTreeMap<ConnectionKey, Greeting>,
+    /// Those in progress, with the authorities of other regions.
+    regions: BTreeMap<ConnectionKey, Arc<[Certificate]>>,
+    pub(super) peers: BTreeMap<ConnectionKey, Peer>,
+    /// What was issued in the current period, the oldest first.
+    servers: VecDeque<(String, &'static [&'static str], Server)>,
+    proxy: Option<Identity>,
+}
+
+impl Identities {
+    /// What was issued is out of date.
+    pub(super) fn expire(&mut self) {
+        (self.servers, self.proxy) = Default::default();
+    }
+
+    pub(super) fn forget(&mut self, socket: ConnectionKey) {
+        if self.peers.remove(&socket).is_some() {
+            self.greetings.remove(&socket);
+            self.regions.remove(&socket);
+        }
+    }
+
+    /// The session for a greeting, which has taken the ClientHello.
+    pub(super) fn accept(
+        &mut self,
+        socket: ConnectionKey,
+        greeting: Greeting,
+        issuer: &mut Issuer,
+    ) -> Option<Session> {
+        let Greeting { hello, host, protocols, regions } = greeting;
+        // Clients send their passwords to whoever has these names.
+        if [NODE_HOST, "localhost"].contains(&host.as_str()) {
+            return None;
+        }
+        let known = self.servers.iter().position(|it| (&it.0, it.1) == (&host, protocols));
+        let entry = known.and_then(|at| self.servers.remove(at)).unwrap_or_else(|| {
+            let owned =
+                issuer.owned().into_iter().find(|(name, _)| Name::includes_host(name, &host));
+            let identity =
+                owned.map_or_else(|| issuer.identity(&[Name::Host(host.clone())]), |it| it.1);
+            (host, protocols, Server::new(identity, Vec::new(), protocols, issuer.anchors()))
+        });
+        let (mut session, mut rest) = (entry.2.accept(issuer.random()), &hello[..]);
+        self.servers.push_back(entry);
+        self.servers.drain(..self.servers.len().saturating_sub(SERVERS_MAX));
+        loop {
+            rest = &rest[session.receive(rest)..];
+            if rest.is_empty() {
+                self.regions.insert(socket, regions);
+                return Some(session);
+            }
+            session.can_advance().then(|| session.advance().ok())??;
+        }
+    }
+
+    /// The handshake of a connection is over, at this date in seconds since 1970.
+    pub(super) fn conclude(
+        &mut self,
+        socket: ConnectionKey,
+        chain: &[Certificate],
+        issuer: &mut Issuer,
+        date: u64,
+    ) {
+        let Some(regions) = self.regions.remove(&socket) else { return };
+        let names = chain.first().map(Certificate::names).unwrap_or_default();
+        let peer = match &names[..] {
+            [Name::Uri(uri)] => match uri.strip_prefix(&issuer.uri(SERVICE_PATH)).map(str::parse) {
+                Some(Ok(name)) if Certificate::is_trusted(chain, issuer.anchors(), date) => {
+                    Peer::Service(name)
+                }
+                _ if is_of_proxy(uri) && Certificate::is_trusted(chain, &regions, date) => {
+                    Peer::Region
+                }
+                _ => Peer::Stranger,
+            },
+            _ => Peer::Stranger,
+        };
+        self.peers.insert(socket, peer);
+    }
+
+    /// The session for a connection that a service opens.
+    pub(super) fn connect(
+        &mut self,
+        (callee, protocols): (&Callee, &'static [&'static str]),
+        issuer: &mut Issuer,
+        date: u64,
+    ) -> Option<Session> {
+        let (anchors, server) = match callee {
+            Callee::Service(name) => {
+                let uri = issuer.uri(&[SERVICE_PATH, name.as_str()].concat());
+                // The name of a service may look like a number, which is no host name.
+                (
+                    issuer.anchors().into(),
+                    Expected {
+                        host: [name.as_str(), ".coterie.internal"].concat(),
+                        uri: Some(uri),
+                    },
+                )
+            }
+            Callee::Region(host, anchors) => {
+                (anchors.clone(), Expected { host: (*host).into(), uri: None })
+            }
+        };
+        let own =
+            self.proxy.get_or_insert_with(|| issuer.identity(&[Name::Uri(issuer.uri(PROXY_PATH))]));
+        Client { anchors, identity: Some(own.clone()), protocols }
+            .connect(server, date, issuer.random())
+            .ok()
+    }
+}
+
+/// Whether it is the name of the proxies of any trust domain. A service may be called `proxy` too.
+fn is_of_proxy(uri: &str) -> bool {
+    let domain = uri.strip_prefix("spiffe://").and_then(|it| it.strip_suffix(PROXY_PATH));
+    domain.is_some_and(|it| !it.contains('/'))
+}
