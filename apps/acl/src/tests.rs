@@ -1,3 +1,5 @@
+//! Rules, logins and their revocation.
+
 use base::codec::Codec;
 use crypto::Digest;
 use proptest::prelude::*;
@@ -146,7 +148,8 @@ proptest! {
     #[test]
     fn users_are_listed_and_saved_as_they_are(
         words in prop::collection::vec(
-            "on|off|nopass|reset|reset(keys|pass)|>[ab]|(~|%R~|%W~|&|secret=)a?b?\\*|[+-](@all|@read|get|client)",
+            "on|off|nopass|reset|reset(keys|pass)|>[ab]|(~|%R~|%W~|&|secret=)a?b?\\*|\
+             [+-](@all|@read|get|client)",
             0..12,
         )
     ) {

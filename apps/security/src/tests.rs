@@ -1,3 +1,5 @@
+//! Changes of the state, its limits, and its certificates.
+
 use alloc::sync::Arc;
 
 use acl::Rule;

@@ -431,6 +431,16 @@ impl Node {
         &self.log
     }
 
+    /// The frames that it has taken from other nodes, and those that it has refused.
+    pub fn link_counters(&self) -> net::links::Counters {
+        self.replica.member().map(|member| member.links.counters()).unwrap_or_default()
+    }
+
+    /// The users, secrets and audit trail that it has applied.
+    pub fn security(&self) -> &security::State {
+        &self.guard.state
+    }
+
     /// Number of malformed messages from peers.
     pub fn messages_refused(&self) -> u64 {
         self.replica.messages_refused()

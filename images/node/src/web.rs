@@ -38,7 +38,8 @@ pub(crate) enum Answer {
 }
 
 impl From<gate::Refused> for Answer {
-    fn from((response, refusal): gate::Refused) -> Answer {
+    fn from(refused: gate::Refused) -> Answer {
+        let (response, refusal) = *refused;
         match refusal {
             Some(refusal) => Answer::Refused(response, refusal),
             None => Answer::Page(response),
@@ -96,7 +97,7 @@ pub(crate) fn refusal(request: &Request, transport: Transport, gate: &Gate) -> O
         let permission = find(request).map_err(|response| (response, None))?.permission();
         visitor.caller.map(|it| gate.check(request, Some(it), &permission)).transpose()
     });
-    checked.err().map(|(response, _)| response)
+    checked.err().map(|refused| refused.0)
 }
 
 /// Who may make a request.

@@ -141,7 +141,8 @@ pub trait Streams {
     /// The client of such a connection.
     fn peer(&self, id: StreamId) -> Option<Peer>;
 
-    /// Like [`Streams::connect`], for a connection to the service with this port on this node, which sees the address `from`.
+    /// Like [`Streams::connect`], for a connection to the service with this port on this node, which sees the
+    /// address `from`.
     fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId>;
 }
 

@@ -91,11 +91,11 @@ fn authenticator(file_key: &FileKey, header: &str) -> String {
 ///
 /// # Errors
 /// [`OtherKey`]; or if it is damaged, or not signed.
-pub fn unseal<'a>(
-    keys: &'a [MasterKey],
+pub fn unseal(
+    keys: &[MasterKey],
     mut file: impl BufRead,
     mut out: impl Write,
-) -> anyhow::Result<&'a MasterKey> {
+) -> anyhow::Result<&MasterKey> {
     let header = read_header(&mut file).context(DAMAGED)?;
     let found = keys.iter().find_map(|key| Some((key, unwrap(key, &header)?)));
     let (key, file_key) = found.ok_or(OtherKey)?;

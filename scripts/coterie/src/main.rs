@@ -14,6 +14,7 @@ mod contexts;
 mod installation;
 mod mesh;
 mod network;
+mod node_logs;
 mod nodes;
 mod security;
 mod traces;

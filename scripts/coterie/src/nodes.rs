@@ -4,7 +4,7 @@ use std::io::{Write, stdout};
 use std::process::ExitCode;
 
 use launcher::cluster::state::{Description, Folder};
-use launcher::cluster::{console, enter, logs, machine, nodes};
+use launcher::cluster::{console, enter, machine, nodes};
 use launcher::program::UsageError;
 
 use crate::containers::{self, Replica};
@@ -83,7 +83,9 @@ impl Command {
                 LogSource::Node(_) if previous => {
                     return Err(UsageError("--previous needs a container".into()).into());
                 }
-                LogSource::Node(node) => logs::show(enter(&folder)?.parse_node(&node)?, follow)?,
+                LogSource::Node(node) => {
+                    crate::node_logs::show(enter(&folder)?.parse_node(&node)?, follow)?
+                }
                 LogSource::Replica(it) => {
                     containers::logs::show(&enter(&folder)?, &it, previous, follow)?
                 }

@@ -8,8 +8,8 @@ use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, compare, conditions, console, containers, core, hosts,
-    instructions, machines, mesh, migrate, overload, package, raft, sched, security, sim, sizes, soak, speed,
-    tracing, upgrade, wasm,
+    instructions, machines, mesh, migrate, overload, package, raft, sched, security, sim, sizes,
+    soak, speed, tracing, upgrade, wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.

@@ -23,10 +23,21 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// All figures of `scripts/bench security`.
 pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let (runs, folder) = (args.choose(1, 5), tempfile::tempdir()?);
-    figures.condition("nodes", format!("3; {CONNECTIONS} connections to the leader, {runs} times each, in turns"));
+    figures.condition(
+        "nodes",
+        format!("3; {CONNECTIONS} connections to the leader, {runs} times each, in turns"),
+    );
     machines::remove_all()?;
     let cluster = machines::boot(machines::NAME, &Options::default())?;
-    cluster.run(&["user", "add", "bench", "--keys", "bench:*", "--output", &folder.path().to_string_lossy()])?;
+    cluster.run(&[
+        "user",
+        "add",
+        "bench",
+        "--keys",
+        "bench:*",
+        "--output",
+        &folder.path().to_string_lossy(),
+    ])?;
     let (user, leader) = (User::read(folder.path())?, machines::leader(&cluster)?);
     let (port, term) = (cluster.resp_port(leader), cluster.raft(leader)?["term"].clone());
     let (mut rates, mut shares) = (Vec::new(), Vec::new());
@@ -42,7 +53,13 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.add("locked_share_of_open", median(&shares), "%");
     connections(figures, &cluster, &user, leader)?;
     let gaps = ["rotate", "retire"].map(|step| gap_ms(&cluster, &user, (leader % 3 + 1, step)));
-    figures.add("rotation_gap_max", gaps.into_iter().try_fold(0.0, |most, it| it.map(|it| it.max(most)))?, "ms").at_most(150.0);
+    figures
+        .add(
+            "rotation_gap_max",
+            gaps.into_iter().try_fold(0.0, |most, it| it.map(|it| it.max(most)))?,
+            "ms",
+        )
+        .at_most(150.0);
     ensure!(cluster.raft(leader)?["term"] == term, "there was an election");
     Ok(())
 }
@@ -58,9 +75,12 @@ fn set<S: Read + Write>(connection: &mut BufReader<S>, client: usize, count: usi
 
 /// Writes per second, with one in flight on each connection.
 fn sets<S: Read + Write + Send>(connect: impl Fn() -> Result<BufReader<S>>) -> Result<f64> {
-    let connections = (0..CONNECTIONS).map(|client| Ok((client, connect()?))).collect::<Result<Vec<_>>>()?;
+    let connections =
+        (0..CONNECTIONS).map(|client| Ok((client, connect()?))).collect::<Result<Vec<_>>>()?;
     let write = |(client, mut connection), stop: &Stop| {
-        (0..).take_while(|_| !stop.is_set()).try_fold(0, |_, count| set(&mut connection, client, count).map(|()| count + 1))
+        (0..)
+            .take_while(|_| !stop.is_set())
+            .try_fold(0, |_, count| set(&mut connection, client, count).map(|()| count + 1))
     };
     let started = clock::now();
     let ((), counts) = threads::during(connections, write, || wait::sleep(SPAN))?;
@@ -71,11 +91,19 @@ fn sets<S: Read + Write + Send>(connect: impl Fn() -> Result<BufReader<S>>) -> R
 fn connections(figures: &mut Figures, cluster: &Testbed, user: &User, node: u16) -> Result<()> {
     let heap = || cluster.sample::<f64>(node, "coterie_heap_bytes");
     let (before, started) = (heap()?, clock::now());
-    let connect = |_| (0..IDLE / 8).map(|_| user.connect(cluster.resp_port(node), TIMEOUT)).collect::<Result<Vec<_>>>();
+    let connect = |_| {
+        (0..IDLE / 8)
+            .map(|_| user.connect(cluster.resp_port(node), TIMEOUT))
+            .collect::<Result<Vec<_>>>()
+    };
     let _idle = threads::map(0..8, connect)?;
-    figures.add("handshakes_per_second", IDLE as f64 / started.elapsed().as_secs_f64(), "1/s").at_least(100.0);
+    figures
+        .add("handshakes_per_second", IDLE as f64 / started.elapsed().as_secs_f64(), "1/s")
+        .at_least(100.0);
     wait::sleep(SPAN)?;
-    figures.add("memory_per_idle_connection", (heap()? - before) / IDLE as f64 / 1_024.0, "KiB").at_most(5.0);
+    figures
+        .add("memory_per_idle_connection", (heap()? - before) / IDLE as f64 / 1_024.0, "KiB")
+        .at_most(5.0);
     Ok(())
 }
 

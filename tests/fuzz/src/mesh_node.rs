@@ -53,7 +53,7 @@ impl MeshNode {
                     let body = request.take_body();
                     proxy.start_local_with_body(*request, head, body, plan)
                 }
-                Some(Output::Disconnect(address)) => proxy.close_idle(address.socket().into()),
+                Some(Output::Disconnect(address)) => proxy.close_idle(address.socket()),
                 Some(output) => outputs.push(output),
                 None if network.step(proxy, mesh, now) => {}
                 None => {

@@ -17,7 +17,6 @@ use crate::records::Protection;
 use crate::session::Buffers;
 
 /// A connection in its handshake.
-#[expect(clippy::large_enum_variant, reason = "it is in a box, and exists only briefly")]
 pub(crate) enum Side {
     Server(UnbufferedServerConnection),
     Client(UnbufferedClientConnection),

@@ -1,3 +1,5 @@
+//! Handshakes, records and certificates.
+
 use crypto::Random;
 
 use super::*;

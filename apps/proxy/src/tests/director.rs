@@ -2,7 +2,7 @@
 
 use base::{Duration, Instant, Prng};
 
-use super::{TCP_PORT, instance};
+use super::TCP_PORT;
 use crate::{
     AttemptKind, AttemptOutcome, Director, Failure, Outcome, Plan, PortUse, RequestHead,
     ResponseHead, Routing, Target, Wire,

@@ -1,7 +1,7 @@
 //! HTTP/2 on either side, and the translation between the versions.
 
 use super::peers::{Http2Peer, Message};
-use super::{Bench, COMPLETED, GET, MESH_PORT, OK, POST, instance};
+use super::{Bench, COMPLETED, GET, MESH_PORT, OK, POST};
 use crate::AttemptKind::{First, Unsent};
 use crate::AttemptOutcome::{Cancelled, Completed, Failed};
 use crate::testing::PeerState;

@@ -49,8 +49,8 @@ impl Command {
 
     /// The same for what needs a later version than the other extensions.
     pub fn identity_extension(&self) -> Option<&'static str> {
-        let has_it = matches!(self, Command::PutContainer { specification: it, .. } if it.template.has_identity());
-        has_it.then_some("users and secrets")
+        let Command::PutContainer { specification, .. } = self else { return None };
+        specification.template.has_identity().then_some("users and secrets")
     }
 
     /// What to propose instead while some members lack extensions, so that what has worked keeps working.

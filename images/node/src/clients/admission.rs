@@ -31,12 +31,13 @@ const CROWD: usize = 512;
 type Shortage = (&'static str, &'static str);
 const NO_CLIENTS: Shortage = (
     "connections",
-    "clients are refused, because there are too many; close idle connections, use other nodes too, or give \
+    "clients are refused, because there are too many; close idle connections, use other nodes too, \
+     or give \
      this node more memory",
 );
 pub(super) const NO_SESSIONS: Shortage = (
     "tls_memory",
-    "connections are closed, because TLS is out of memory; use other nodes too, or give this node more memory",
+    "connections are closed, because TLS is out of memory; use other nodes, or give this one more memory",
 );
 const NO_OUTGOING: Shortage = (
     "outgoing_connections",

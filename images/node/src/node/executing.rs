@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use acl::{Caller, Grant};
+use acl::Grant;
 use base::{Instant, LogIndex};
 use bytes::Bytes;
 use kv::Reply;
@@ -34,8 +34,19 @@ pub(super) enum Issuer {
 }
 
 impl Node {
-    /// Executes a command like one from a client. The reply is an output with the returned ID.
+    /// Executes a command with all rights. The reply is an output with the returned ID.
     pub fn execute(&mut self, words: Vec<Bytes>, now: Instant) -> output::RequestId {
+        self.execute_as(acl::Login::SYSTEM, words, now)
+    }
+
+    /// The same for a login, whose keys are checked.
+    pub fn execute_as(
+        &mut self,
+        login: acl::Login,
+        words: Vec<Bytes>,
+        now: Instant,
+    ) -> output::RequestId {
+        let grant = acl::Grant { login, revision: self.security().policy.revision() };
         self.note_time(now);
         self.pending = super::Pending::Anything;
         self.renew_facts(now);
@@ -45,7 +56,7 @@ impl Node {
             spec.map_or(Token::NONE, |spec| self.observer.received(client, spec, &words[1..]));
         self.executing.insert(client, Issuer::Caller(token));
         match Command::parse_among(&words, &services::REDIS) {
-            Ok(command) => self.submit((client, Caller::SYSTEM.grant), command, token, now),
+            Ok(command) => self.submit((client, grant), command, token, now),
             Err(error) => self.finish_executing(client, error.reply(), now),
         }
         output::RequestId(client.0)

@@ -163,7 +163,8 @@ fn a_revoked_user_gets_nothing_more_on_any_connection() {
             world.call_as(TOKEN, "GET /v1/kv/shop:a", "").field("ETag").replace('"', ""),
         );
         let wait = format!(
-            "GET /v1/kv/shop:a?wait={index}&timeout=30 HTTP/1.1\r\nHost: n\r\nAuthorization: Bearer {PASSWORD}\r\n\r\n"
+            "GET /v1/kv/shop:a?wait={index}&timeout=30 HTTP/1.1\r\nHost: n\r\n\
+             Authorization: Bearer {PASSWORD}\r\n\r\n"
         );
         assert_eq!(world.send(watcher, &wait), "");
 

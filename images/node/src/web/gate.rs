@@ -42,10 +42,10 @@ const UNKNOWN_USERS: &str =
 const LOCKED: &str = "Coterie-Clients: locked\r\n";
 
 /// The response to a request that is not let in, and what to record of it.
-pub(crate) type Refused = (Response, Option<Refusal>);
+pub(crate) type Refused = alloc::boxed::Box<(Response, Option<Refusal>)>;
 
 fn refused(response: Response, user: &str, reason: Denied) -> Refused {
-    (response, Some(Refusal { user: user.into(), address: None, reason }))
+    (response, Some(Refusal { user: user.into(), address: None, reason })).into()
 }
 
 /// The rules of access of one node.
@@ -121,7 +121,7 @@ impl Gate {
     ) -> Result<Visitor, Refused> {
         let (audience, way) = (audience(request), Way::of(request, transport));
         if self.is_foreign(request) {
-            return Err((Response::text(403, FOREIGN), None));
+            return Err((Response::text(403, FOREIGN), None).into());
         } else if audience == Audience::Everybody {
             return Ok(Visitor { caller: None, way });
         } else if self.policy.is_locked() && way == Way::Clear {
@@ -130,7 +130,7 @@ impl Gate {
         }
         let login = self.login(request, transport);
         if self.is_owner_only && login != Some(Login::OWNER) {
-            return Err((Response::text(503, UNKNOWN_USERS), None));
+            return Err((Response::text(503, UNKNOWN_USERS), None).into());
         }
         let is_change = !matches!(request.method.as_str(), "GET" | "HEAD");
         let needs_user = self.access.is_closed
@@ -144,7 +144,7 @@ impl Gate {
             Some(_)
                 if login.is_none() && resembles_browser(request) && !self.knows_host(request) =>
             {
-                Err((Response::text(403, UNKNOWN_HOST), None))
+                Err((Response::text(403, UNKNOWN_HOST), None).into())
             }
             caller => Ok(Visitor { caller, way }),
         }

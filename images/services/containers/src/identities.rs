@@ -80,7 +80,8 @@ impl Identities {
         template.secrets.iter().map(open).collect()
     }
 
-    /// A program can pass on whatever it may use. So whoever chooses it, or looks into it, must hold all that.
+    /// A program can pass on whatever it may use. So whoever chooses it, or looks into it, must hold all
+    /// that.
     fn check(&self, template: &Template, caller: &Caller) -> Result<(), ServiceError> {
         let name = user_of(template);
         let user = self.state.policy.named(name).filter(|it| it.is_enabled || name != DEFAULT);

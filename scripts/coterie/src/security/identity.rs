@@ -38,15 +38,17 @@ impl Options {
         let output = absolute(
             &self.output.clone().unwrap_or_else(|| format!("coterie-{}", self.service).into()),
         )?;
-        let mut outcome = Ok(self.write(folder, &output)?);
-        while self.watch {
+        let mut outcome = self.write(folder, &output);
+        if outcome.is_err() || !self.watch {
+            return outcome;
+        }
+        loop {
             let _ = outcome
                 .as_ref()
                 .inspect_err(|error| eprintln!("warning: the identity was not renewed: {error:#}"));
             std::thread::sleep(if outcome.is_ok() { RENEW_AFTER } else { RETRY_AFTER });
             outcome = self.write(folder, &output);
         }
-        outcome
     }
 
     /// The key is in the file of its certificate, so that a program never reads one without the other.
@@ -64,7 +66,8 @@ impl Options {
             })
             .and_then(|()| file::replace(&identity, pem.as_bytes(), file::PRIVATE))
             .with_context(|| format!("{}", output.display()))?;
-        let report = json!({ "uri": uri, "identity": identity.to_string_lossy(), "ca": authority.to_string_lossy() });
+        let [file, ca] = [&identity, &authority].map(|it| it.to_string_lossy());
+        let report = json!({ "uri": uri, "identity": file, "ca": ca });
         let advice = if self.watch { "" } else { "; --watch keeps renewing it" };
         print(
             self.is_json,

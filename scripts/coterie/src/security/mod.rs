@@ -106,7 +106,8 @@ impl Cluster {
             && let Some(nodes) = report["unconfirmed_nodes"].as_str()
         {
             eprintln!(
-                "warning: these nodes have not confirmed the change; they apply it when they are back: {nodes}"
+                "warning: these nodes have not confirmed the change; \
+                 they apply it when they are back: {nodes}"
             );
         }
         Ok(answer)

@@ -104,8 +104,8 @@ fn read_user_data(path: &Path) -> anyhow::Result<Vec<u8>> {
     node::Settings::parse(&found.settings)?;
     ensure!(
         is_open || found.link_key.is_some(),
-        "the cluster would start locked, and that needs coterie.link_key; 'export TOOL DIR --node ...' writes \
-         user data with all keys. For a cluster that trusts its whole network, add coterie.secure=no"
+        "the cluster would start locked, and that needs coterie.link_key; 'export TOOL DIR --node ...' \
+         writes user data with all keys. For a cluster that trusts its whole network, add coterie.secure=no"
     );
     node::Settings::parse_layers(&[UserData::DEFAULTS, &found.settings])?;
     Ok(bytes)

@@ -382,7 +382,8 @@ impl<'a> Plan<'a> {
             None => script::anywhere(&format!("--context {name} status")),
         };
         format!(
-            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\nThe files have secrets. {}\n",
+            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\n\
+             The files have secrets. {}\n",
             request.tool.name(),
             status::align(&rows),
             platforms::advice(request.tool, &in_folder(platforms::SHARED_DISK)),

@@ -17,7 +17,7 @@ use anyhow::Context;
 
 use super::{client, machine, remote};
 use crate::clock;
-pub(super) use frames::{END_OF_TEXT, START_OF_TEXT};
+pub use frames::{END_OF_TEXT, START_OF_TEXT};
 use port::{Port, PortLock};
 pub use session::attach;
 

@@ -19,12 +19,12 @@ use crate::clock;
 /// The content of a longer file is moved.
 const BYTES_MAX: u64 = 4 << 20;
 /// Begins the record of a start. Nodes do not print this byte.
-pub(super) const START: u8 = 0x01;
+pub const START: u8 = 0x01;
 /// No record is longer.
 const START_BYTES_MAX: u64 = 128;
 
 /// The file with the content that was moved.
-pub(super) fn previous(log: &Path) -> PathBuf {
+pub fn previous(log: &Path) -> PathBuf {
     log.with_extension("log.1")
 }
 
@@ -103,7 +103,7 @@ pub(super) fn since_start(node: u16) -> Option<String> {
 }
 
 /// A time as in ISO 8601, in UTC.
-pub(super) fn date(since_1970_ms: u64) -> String {
+pub fn date(since_1970_ms: u64) -> String {
     let (days, ms) = (since_1970_ms / 86_400_000, since_1970_ms % 86_400_000);
     let (year, month, day) = base::civil_date(days);
     let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);

@@ -6,6 +6,7 @@ mod corruption;
 mod damage;
 mod event;
 mod faults;
+mod intruder;
 mod machines;
 mod members;
 mod mesh;
@@ -135,6 +136,10 @@ pub struct World {
     orders_end: Instant,
     /// For each node, the requests to remove it that were not reported as refused.
     removals_open: std::collections::BTreeMap<NodeId, usize>,
+    /// The frames that have reached nodes, while an intruder records them.
+    recorded: Option<Vec<(NodeId, Vec<u8>)>>,
+    /// Who makes the requests of the simulator itself.
+    pub login: acl::Login,
     /// A bug in every node.
     bug: Option<Bug>,
     /// The node whose console is recorded, and its output.
@@ -190,6 +195,8 @@ impl World {
             removals_open: Default::default(),
             bug,
             heard: None,
+            login: acl::Login::SYSTEM,
+            recorded: None,
             prng,
             plan,
         };

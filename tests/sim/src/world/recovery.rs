@@ -213,8 +213,8 @@ impl World {
 
     fn begin(&mut self, id: NodeId, words: Vec<Bytes>) {
         let local = self.machine(id).local(self.now);
-        let node = self.node_mut(id).expect("the machine is on");
-        let request = node.execute(words, local);
+        let login = self.login;
+        let request = self.node_mut(id).expect("the machine is on").execute_as(login, words, local);
         (self.awaited, self.found) = (Some((id, request)), None);
         self.drain(id);
     }

@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, from: Option<NodeId>, to: NodeId, bytes: &[u8]) {
+    pub(super) fn arrive(&mut self, from: Option<NodeId>, to: NodeId, bytes: &[u8]) {
         let now = self.now;
         let machine = self.machine_mut(to);
         let local = machine.local(now);
@@ -108,6 +108,7 @@ impl World {
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
         node.handle_frame(from.map_or(Nic::Outside, |_| Nic::Cluster), frame, local);
+        self.recorded.iter_mut().for_each(|all| all.push((to, bytes.into())));
         self.trace.mix(now, ARRIVAL, to, bytes);
         self.trace.log(now, || {
             let from = from.map_or("users".into(), |from| format!("node {from}"));

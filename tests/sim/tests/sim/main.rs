@@ -21,5 +21,6 @@ mod runs;
 mod scenario_files;
 mod scenarios;
 mod sched_core;
+mod security;
 mod silence;
 mod tracing;

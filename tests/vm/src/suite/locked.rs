@@ -161,13 +161,15 @@ pub fn life(world: &mut World) -> Result<()> {
 
 fn own_certificate(cluster: &Cluster, shop: &Path) -> Result<()> {
     let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 20 -subj /CN=own \
-        -addext subjectAltName=DNS:db.test -addext basicConstraints=CA:false -keyout own.key -out own.pem && echo done";
+        -addext subjectAltName=DNS:db.test -addext basicConstraints=CA:false \
+         -keyout own.key -out own.pem && echo done";
     expect(cluster, (shop, 1), make, "done")?;
     let [certificate, key, other] =
         ["own.pem", "own.key", "key.pem"].map(|it| text(&shop.join(it)));
     cluster.fails(&["certificate", "set", "own", &certificate, &other], &["does not belong"])?;
     cluster.run(&["certificate", "set", "own", &certificate, &key])?;
-    let ask = "curl -sS --noproxy '*' --cacert own.pem --resolve db.test:$HTTP:127.0.0.1 https://db.test:$HTTP/readyz";
+    let ask = "curl -sS --noproxy '*' --cacert own.pem --resolve db.test:$HTTP:127.0.0.1 \
+     https://db.test:$HTTP/readyz";
     expect(cluster, (shop, 2), ask, "healthy")?;
     cluster.prints(&["status"], &["warning", "'own' expires"])
 }

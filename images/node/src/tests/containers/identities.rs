@@ -35,7 +35,8 @@ fn a_container_has_its_users_keys_and_its_secrets_and_strangers_cannot_look_into
     let paths = ["kv/shop:a", "kv/bank:a", "run/secrets/db", "run/secrets/other"];
     succeed(&mut world, "PUT", "/v1/images/reader", &reader(&paths));
     let of = |user, secrets| {
-        json!({ "image": "reader", "ports": [], "restart": "never", "user": user, "secrets": secrets }).to_string()
+        json!({ "image": "reader", "ports": [], "restart": "never", "user": user, "secrets": secrets })
+.to_string()
     };
     let shop = of("shop", json!(["db"]));
     for (token, body, status) in [

@@ -88,7 +88,8 @@ impl Credentials {
         format!(
             "Try: . {env}\n     \
              redis-cli -h {} -p {} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami\n     \
-             curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \"$COTERIE_URL/v1/kv\"\n",
+             curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \
+              \"$COTERIE_URL/v1/kv\"\n",
             redis.ip(),
             redis.port()
         )

@@ -84,7 +84,8 @@ fn authorities(
     let (wanted, shown) = (authorities.anchors(&key), trust::fetch(description)?);
     ensure!(
         shown == first.anchors(&key) || shown == wanted,
-        "the backup needs a cluster with its own master key; create one with 'export TOOL DIR --node ... --key FILE'"
+        "the backup needs a cluster with its own master key; \
+         create one with 'export TOOL DIR --node ... --key FILE'"
     );
     Ok(wanted)
 }

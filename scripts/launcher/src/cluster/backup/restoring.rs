@@ -26,8 +26,8 @@ const STAGING: &str = ".restoring";
 /// So much of a machine's memory is not heap, at most.
 const NOT_HEAP_BYTES: usize = 11_520 << 10;
 
-pub(super) const NOT_SIGNED: &str = "this backup of a locked cluster, or of one with secrets, was decrypted by another \
-    program; restore the encrypted file, which has the signature";
+pub(super) const NOT_SIGNED: &str = "this backup of a locked cluster, or of one with secrets, \
+    was decrypted by another program; restore the encrypted file, which has the signature";
 
 /// The new cluster.
 pub(super) struct Plan {

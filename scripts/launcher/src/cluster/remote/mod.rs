@@ -212,7 +212,7 @@ impl Remote {
     }
 
     /// The HTTP port of a node.
-    pub(super) fn http(&self, node: u16) -> SocketAddr {
+    pub fn http(&self, node: u16) -> SocketAddr {
         let addresses = self.addresses();
         *addresses.given.get(&node).or(addresses.told.get(&node)).unwrap_or(&NOWHERE)
     }

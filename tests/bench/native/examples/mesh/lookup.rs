@@ -43,7 +43,8 @@ fn pick(&mut Bench { ref mut mesh, now, .. }: &mut Bench, head: &mut RequestHead
 
 /// What the proxy asks of the mesh for a request.
 fn direct(&mut Bench { ref mut mesh, now, .. }: &mut Bench, head: &mut RequestHead) {
-    let (mut request, routing) = mesh.route(head, &SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into(), now);
+    let (mut request, routing) =
+        mesh.route(head, &SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into(), now);
     let begun = mesh.begin_attempt(&mut request, AttemptKind::First, Some(head), now);
     let (mut attempt, target) = begun.expect("it has instances");
     black_box((routing, target));

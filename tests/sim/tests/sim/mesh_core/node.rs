@@ -110,7 +110,7 @@ impl Node {
                 Output::Probe { request, head, plan } => {
                     self.proxy.start_local(self.observer.admit(*request), head, plan);
                 }
-                Output::Disconnect(address) => self.proxy.close_idle(address.socket().into()),
+                Output::Disconnect(address) => self.proxy.close_idle(address.socket()),
                 Output::Synchronized => {}
                 Output::Event(name, event) => {
                     context.log(format_args!("node {}: {name}: {event}", self.index + 1));

@@ -307,7 +307,11 @@ pub fn locked(world: &mut World) -> Result<()> {
     site.expect(&["restore", &file], false, "--key")?;
     site.expect(&["restore", &file, "--key", &key], true, "restored and verified")?;
     site.expect(&["backup", &site.path("again")], false, "--key")?;
-    site.expect(&["backup", &site.path("again"), "--force", "--key", &key], true, "encrypted and signed")?;
+    site.expect(
+        &["backup", &site.path("again"), "--force", "--key", &key],
+        true,
+        "encrypted and signed",
+    )?;
     site.expect(
         &["run", SERVER, "--name", "web", "--port", "8080", "--user", "shop"],
         true,

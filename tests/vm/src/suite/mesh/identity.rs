@@ -93,7 +93,9 @@ pub fn callers(world: &mut World) -> Result<()> {
 
 /// The rules and the termination of a TCP service.
 fn on_a_port(cluster: &Cluster, folder: &Path, instance: u16) -> Result<()> {
-    let settings = json!({ "protocol": "tcp", "port": 5_000, "terminate_tls": true, "callers": { "deny": ["*"], "allow": ["w*"] } });
+    let callers = json!({ "deny": ["*"], "allow": ["w*"] });
+    let settings =
+        json!({ "protocol": "tcp", "port": 5_000, "terminate_tls": true, "callers": callers });
     cluster.mesh(1).put("services/db", settings)?;
     cluster.mesh(1).register("db", "a", instance)?;
     let port = cluster.spare_port(3);

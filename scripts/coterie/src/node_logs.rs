@@ -8,10 +8,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::console::{END_OF_TEXT, START_OF_TEXT};
-use super::serial_log::{self, START, date};
-use super::{client, machine, remote};
-use crate::interrupt;
+use launcher::cluster::console::{END_OF_TEXT, START_OF_TEXT};
+use launcher::cluster::serial_log::{self, START, date};
+use launcher::cluster::{client, machine, remote};
+use launcher::interrupt;
 
 /// How often a followed log is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// If the node was never started, or the log cannot be read.
-pub fn show(node: u16, follow: bool) -> anyhow::Result<()> {
+pub(crate) fn show(node: u16, follow: bool) -> anyhow::Result<()> {
     if let Some(remote) = remote::current() {
         return show_remote(remote.http(node), follow);
     }

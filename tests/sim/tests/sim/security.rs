@@ -1,0 +1,99 @@
+//! An intruder on the cluster's network, and changes of users among faults.
+
+use base::{Duration, Prng};
+use kv::Reply;
+use sim::plan::{Plan, node};
+use sim::world::World;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Ethernet, IPv4 and UDP.
+const HEADERS_BYTES: usize = 42;
+
+fn cluster(seed: u64, has_keys: bool) -> World {
+    let mut plan = Plan { first_start_with_key: has_keys.then_some(1), ..Plan::quiet(seed, 3) };
+    plan.tuning.snapshot_entries = 10;
+    let mut world = World::new(plan, seed);
+    world.run_for(SECOND);
+    world
+}
+
+#[test]
+fn changed_replayed_and_clear_frames_are_refused_and_counted() {
+    for seed in 0..4 {
+        let ([mut world, mut open], mut prng) =
+            ([true, false].map(|it| cluster(seed, it)), Prng::new(seed));
+        let [genuine, clear] = [&mut world, &mut open].map(|it| {
+            it.start_clients();
+            it.record(Duration::from_millis(500))
+        });
+        assert!(genuine.len().min(clear.len()) > 100);
+        assert_eq!(
+            open.intrude(clear[0].0, &clear[0].1),
+            (1, 0),
+            "without keys, a replay is taken"
+        );
+        for (to, frame) in &genuine {
+            let mut changed = frame.clone();
+            changed[prng.between(HEADERS_BYTES as u64, frame.len() as u64 - 1) as usize] ^=
+                1 << prng.below(8);
+            assert_eq!(
+                [frame, &changed].map(|it| world.intrude(*to, it)),
+                [(0, 1); 2],
+                "seed {seed}"
+            );
+        }
+        assert!(clear.iter().all(|(to, frame)| world.intrude(*to, frame) == (0, 1)), "seed {seed}");
+        world.blackout();
+        world.run_for(SECOND);
+        assert!(
+            genuine.iter().all(|(to, frame)| world.intrude(*to, frame) == (0, 1)),
+            "seed {seed}"
+        );
+        world.check_recovery();
+    }
+}
+
+/// Each write races with a change of its user's rights, so replicas only agree if they decide it alike,
+/// whether they have the rights from the log or from a snapshot. The simulator compares them at every entry.
+#[test]
+fn replicas_agree_while_rights_change_among_crashes_and_snapshots() {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for seed in 0..8 {
+        let (mut world, mut prng) = (cluster(seed, seed % 2 == 0), Prng::new(seed));
+        world.login = acl::Login::ANONYMOUS;
+        for round in 0..12 {
+            let off = node(prng.between(1, 3) as u16);
+            world.crash(off);
+            world.run_for(SECOND);
+            let on = Vec::from_iter(world.others(off));
+            for step in 0..8 {
+                let [operator, writer] = [(); 2].map(|()| on[prng.below(2) as usize]);
+                world.type_line(
+                    operator,
+                    &format!("user set default resetkeys ~probe ~{}*", prng.below(2)),
+                );
+                let reply =
+                    world.command(writer, &format!("SET {}:{round}:{step} x", prng.below(2)));
+                outcomes.insert(if let Reply::Error(text) = reply { text } else { "OK".into() });
+                world.run_for(Duration::from_millis(1_100));
+            }
+            world.start(off);
+            if round % 4 == 3 {
+                world.blackout();
+            }
+            world.run_for(SECOND);
+        }
+        world.order(node(1), "user set default allkeys");
+        world.check_recovery();
+        let states = Vec::from_iter(world.ids().map(|id| world.node(id).unwrap().security()));
+        assert!(
+            states[0].revision() > 20 && states.iter().all(|it| *it == states[0]),
+            "seed {seed}"
+        );
+    }
+    assert_eq!(
+        outcomes.len(),
+        3,
+        "allowed, refused at once, and refused when applied: {outcomes:?}"
+    );
+}
