@@ -8,7 +8,9 @@ import { tmpdir } from "node:os";
 import { after, test } from "node:test";
 import { coterie, launch, newProfile, ROOT, shows, VIEWS, visit } from "./browser.js";
 
-const proxy = spawn(`${ROOT}scripts/cluster`, ["console", "--json"], { stdio: ["ignore", "pipe", "inherit"] });
+const proxy = spawn(`${ROOT}scripts/cluster`, ["console", "--json"], {
+  stdio: ["ignore", "pipe", "inherit"],
+});
 const { url, token } = JSON.parse(await once(proxy.stdout, "data"));
 const urlOf = (node) => `http://node-${node}.localhost:${new URL(url).port}`;
 const browser = await launch();

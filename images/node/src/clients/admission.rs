@@ -31,8 +31,7 @@ const CROWD: usize = 512;
 type Shortage = (&'static str, &'static str);
 const NO_CLIENTS: Shortage = (
     "connections",
-    "clients are refused, because there are too many; close idle connections, use other nodes too, \
-     or give \
+    "clients are refused, because there are too many; close idle connections, use other nodes too, or give \
      this node more memory",
 );
 pub(super) const NO_SESSIONS: Shortage = (
