@@ -235,7 +235,7 @@ paths:
         "200":
           description: OK
           content:
-            application/octet-stream: {schema: {type: string}}
+            text/plain: {schema: {type: string}}
         default: {$ref: "#/components/responses/Error"}
   /v1/security/rotation:
     put:
@@ -1433,7 +1433,7 @@ components:
       properties:
         index: {type: integer}
         term: {type: integer, nullable: true}
-        kind: {type: string, enum: [noop, members, store, settings, mesh, schedule, unknown]}
+        kind: {type: string, enum: [noop, members, store, settings, mesh, schedule, security, unknown]}
         is_committed: {type: boolean}
         bytes: {type: integer, nullable: true}
         summary: {type: string}

@@ -9,6 +9,7 @@ use super::origin::STATE;
 use super::plan::{Node, Plan};
 use crate::Tool;
 use launcher::cluster::token;
+use launcher::cluster::trust;
 use launcher::script;
 
 pub(super) fn to_json(plan: &Plan, folder: &Path, warnings: &[String]) -> Value {
@@ -51,7 +52,19 @@ pub(super) fn to_text(plan: &Plan, folder: &Path, shown: &Path) -> String {
         format!("exported cluster '{name}' for {} to {}\n\n", tool.name(), shown.display());
     text += &table(plan);
     if let (Some(token), Some(node)) = (token::read(&folder.join(STATE)), plan.nodes.first()) {
-        text += &format!("\nConsole: http://{}/#token={token}\n", node.address);
+        let [token_file, authority] =
+            [token::FILE, trust::FILE].map(|it| folder.join(STATE).join(it));
+        let [token_word, ca_word] =
+            [&token_file, &authority].map(|it| script::escaped(&it.to_string_lossy()));
+        let options =
+            format!("--endpoint {} --token-file {token_word} --ca-file {ca_word}", node.address);
+        text += &match authority.exists() {
+            true => format!(
+                "\nThe cluster is locked. Name it: {}\n",
+                script::anywhere(&format!("{options} context add NAME"))
+            ),
+            false => format!("\nConsole: http://{}/#token={token}\n", node.address),
+        };
     }
     // A relative path could look like an option, or like the name of a host.
     let word =

@@ -98,8 +98,15 @@ impl KvService {
         self.submit_observed(client, command, token, now)
     }
 
-    /// The error for a command of a connection that is not allowed. It need not be valid.
+    /// Whether every client may give every command of the store, as in a cluster that has never had users.
     #[inline]
+    pub(super) fn is_open_to_all(&self) -> bool {
+        let policy = self.machine.policy();
+        policy.revision() == 0 && !policy.is_locked() && !self.admission.is_owner_only
+    }
+
+    /// The error for a command of a connection that is not allowed. It need not be valid.
+    #[inline(never)]
     pub(super) fn denial(
         &mut self,
         id: ClientId,

@@ -51,9 +51,14 @@ impl KvService {
         let known = self.clients.get(&client);
         let is_in_transaction = known.is_some_and(|client| client.transaction.is_some());
         let is_restricted = known.is_some_and(|client| client.is_restricted());
+        let is_free = known.is_some_and(|client| client.has_spoken) && self.is_open_to_all();
         let spec = words.first().and_then(|name| find(name, self.other_commands));
         let parsed = Command::parse_as(spec, &words);
-        if let Some(reply) = spec.and_then(|spec| self.denial(client, spec, parsed.as_ref().ok())) {
+        let is_checked = !is_free || matches!(parsed, Ok(Command::Service(_)) | Err(_));
+        if let Some(reply) = spec
+            .filter(|_| is_checked)
+            .and_then(|spec| self.denial(client, spec, parsed.as_ref().ok()))
+        {
             return self.refuse(client, reply, now);
         }
         let reply = match &parsed {

@@ -117,6 +117,10 @@ impl Request {
         let action = self.action.unwrap_or(Action::List);
         let name = subject(self.subject.as_deref(), action == Action::List)?;
         self.check(action)?;
+        ensure!(
+            name != acl::ADMIN || !matches!(action, Action::Set | Action::Remove),
+            "these commands act as the user '{name}', and could not undo that; ACL SETUSER does it anyway"
+        );
         let output =
             absolute(&self.output.clone().unwrap_or_else(|| format!("coterie-{name}").into()))?;
         let (cluster, path) = (Cluster::connect(folder)?, format!("/v1/users/{name}"));

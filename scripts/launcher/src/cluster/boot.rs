@@ -184,7 +184,7 @@ impl Boot<'_> {
     fn is_ready(&self, node: u16) -> bool {
         let is_unaware =
             |raft| ["starting", "isolated"].contains(&status::Health::of_raft(&raft).name.as_str());
-        client::serves(self.description.resp(node), REQUEST_TIMEOUT)
+        client::serves(self.description, node, REQUEST_TIMEOUT)
             && !client::raft_status(self.description.http(node)).is_ok_and(is_unaware)
     }
 

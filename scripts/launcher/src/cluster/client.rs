@@ -15,6 +15,7 @@ use ureq::middleware::MiddlewareNext;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
+use super::state::Description;
 use super::{remote, token, trust};
 pub use encrypted::Encrypted;
 
@@ -31,14 +32,18 @@ const LOCKED_REPLY: &str = "TLS";
 const LOCKED_FIELD: &str = "coterie-clients";
 
 /// Whether the node serves reads, which needs a majority.
-pub fn serves(address: SocketAddr, timeout: Duration) -> bool {
-    let read = || values(address, &[b"coterie:ready"], timeout);
-    let is_locked = |error: &anyhow::Error| error.to_string().contains(LOCKED_REPLY);
-    let read = read()
-        .or_else(|error| if is_locked(&error) && trust::repair() { read() } else { Err(error) });
-    // The owner may have taken the token's rights.
-    read.err()
-        .is_none_or(|error| ["NOAUTH", "NOPERM"].iter().any(|it| error.to_string().starts_with(it)))
+pub fn serves(description: &Description, node: u16, timeout: Duration) -> bool {
+    let read = || {
+        values(description.resp(node), &[b"coterie:ready"], timeout).map_err(|it| it.to_string())
+    };
+    let is_locked = |error: &str| error.contains(LOCKED_REPLY) && trust::repair();
+    match read().or_else(|error| if is_locked(&error) { read() } else { Err(error) }) {
+        // The owner has taken the token's rights, and needs running nodes to get them back.
+        Err(error) if error.starts_with("NOAUTH") || error.starts_with("NOPERM") => {
+            request(description.http(node), "/healthz", None, timeout).is_ok_and(|it| it.0 == 200)
+        }
+        read => read.is_ok(),
+    }
 }
 
 /// Reads keys through the Redis port of a node, in one pipeline. A client library would be a quarter of the

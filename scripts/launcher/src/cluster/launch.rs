@@ -105,7 +105,7 @@ pub fn wait_until_serving(
         interrupt::check()?;
         check_machines(children)?;
         // One node at a time, to leave the processor to the machines.
-        if client::serves(description.resp(next), REQUEST_TIMEOUT) {
+        if client::serves(description, next, REQUEST_TIMEOUT) {
             waiting.remove(0);
         } else if clock::now() - checked >= REQUEST_TIMEOUT {
             // A paused machine does not answer at all.

@@ -173,7 +173,7 @@ pub(super) fn serves(description: &Description, nodes: &[NodeStatus]) -> bool {
 /// Whether a node answers a linearizable read. Of a remote one, only the HTTP port need be reachable.
 pub(super) fn node_serves(description: &Description, node: u16, timeout: Duration) -> bool {
     if remote::current().is_none() {
-        return client::serves(description.resp(node), timeout);
+        return client::serves(description, node, timeout);
     }
     let answer = client::request(description.http(node), "/v1/kv/coterie:ready", None, timeout);
     matches!(answer, Ok((200 | 404, _)))

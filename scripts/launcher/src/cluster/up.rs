@@ -105,7 +105,11 @@ fn show_next_steps(description: &Description, node: u16) -> anyhow::Result<()> {
         "\nTry: redis-cli -p {} set greeting hello\n     {shell}",
         description.resp_port(node)
     )?;
-    writeln!(out, "\nRedis clients on this host need no password; '{}' changes that.", command("secure"))?;
+    writeln!(
+        out,
+        "\nRedis clients on this host need no password; '{}' changes that.",
+        command("secure")
+    )?;
     match token::link(description, node) {
         Ok(link) => writeln!(out, "\nWeb console: {link}")?,
         Err(reason) => eprintln!("note: {reason}"),

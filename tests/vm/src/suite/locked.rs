@@ -286,3 +286,36 @@ pub fn libraries(world: &mut World) -> Result<()> {
     ensure!(status.success(), "a client has failed: {status}");
     Ok(())
 }
+
+/// Without `admin`, the cluster still starts and tells whether it serves, and the serial shell repairs it.
+/// Then `recover` keeps the lock, the users and the secrets.
+pub fn locked_out(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--secure"])?;
+    let shop = add_shop(world, &cluster)?;
+    cluster.run(&["secret", "set", "db", &text(&shop.join("ca.pem"))])?;
+    cluster.fails(&["user", "remove", "admin"], &["could not undo"])?;
+    cluster.shell(1, "user remove admin")?;
+    cluster.fails(&["user"], &["token"])?;
+    cluster.run(&["down"])?;
+    cluster.run(&["up"])?;
+    cluster.control_each("kill", &[2, 3])?;
+    wait::until("it does not serve", ELECTION_WITHIN, || {
+        Ok(!cluster.attempt(&["status", "--check"])?.status.success())
+    })?;
+    cluster.control("start", 2)?;
+    cluster.shell(1, "user set admin on token ~* &* +@all")?;
+    cluster.prints(&["audit-trail"], &["(serial shell)"])?;
+    cluster.control("kill", 2)?;
+    let into = world.cluster()?;
+    cluster.run(&[
+        "recover",
+        "--from",
+        "1",
+        "--into",
+        &into.name,
+        "--port-base",
+        &into.resp_port(0).to_string(),
+    ])?;
+    into.prints(&["secret"], &["db"])?;
+    expect_access(&into, (&shop, 3))
+}

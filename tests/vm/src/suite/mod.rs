@@ -309,6 +309,7 @@ pub const ALL: &[Test] = &[
     default("locked", 120, locked::from_open),
     full("locked-life", 240, locked::life),
     full("locked-rotation", 180, locked::rotation),
+    full("locked-out", 120, locked::locked_out),
     full("locked-storm", 180, locked::storm),
     full("locked-libraries", 180, locked::libraries),
     full("same-number", 60, same_number::impostor),
