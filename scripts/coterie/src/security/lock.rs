@@ -85,10 +85,10 @@ fn survey(cluster: &Cluster) -> anyhow::Result<(Vec<Value>, String)> {
         );
     }
     let mut anonymous = Vec::new();
-    for name in rows(&cluster.get("/v1/containers")?).iter().filter_map(|row| row["name"].as_str())
-    {
+    let report = cluster.get("/v1/containers")?;
+    for name in rows(&report["containers"]).iter().filter_map(|row| row["name"].as_str()) {
         let container = cluster.get(&format!("/v1/containers/{name}"))?;
-        anonymous.extend(container["specification"]["user"].is_null().then(|| name.to_owned()));
+        anonymous.extend(container["user"].is_null().then(|| name.to_owned()));
     }
     if !anonymous.is_empty() {
         problems += &format!(

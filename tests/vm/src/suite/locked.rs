@@ -106,6 +106,17 @@ pub fn from_open(world: &mut World) -> Result<()> {
     cluster.expect(&NODES, "shop:a", "apple")
 }
 
+/// `secure` stops for a container without a user, and names no other.
+pub fn containers(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = world.boot(&[])?;
+    add_shop(world, &cluster)?;
+    cluster.run(&["run", SERVER, "--name", "web"])?;
+    cluster.run(&["run", SERVER, "--name", "till", "--user", "shop"])?;
+    cluster.fails(&["secure"], &["was not locked", "lose the store: web."])?;
+    Ok(())
+}
+
 /// Secrets, new nodes, a loss of power, backups and their restoration.
 pub fn life(world: &mut World) -> Result<()> {
     require_guests()?;

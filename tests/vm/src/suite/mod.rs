@@ -307,6 +307,7 @@ pub const ALL: &[Test] = &[
     default("private-files", 60, security::private),
     default("encrypted-links", 90, security::links),
     default("locked", 120, locked::from_open),
+    full("locked-containers", 120, locked::containers),
     full("locked-life", 240, locked::life),
     full("locked-rotation", 180, locked::rotation),
     full("locked-out", 120, locked::locked_out),
