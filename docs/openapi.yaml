@@ -237,9 +237,21 @@ paths:
           content:
             text/plain: {schema: {type: string}}
         default: {$ref: "#/components/responses/Error"}
+  /v1/security/key:
+    put:
+      summary: Gives this node another link key, which it keeps on its disk
+      requestBody:
+        required: true
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/security/rotation:
     put:
       summary: Lets a new authority issue the certificates
+      parameters:
+        - {name: key, in: query, description: The master key to use from now on, schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
@@ -1973,6 +1985,10 @@ components:
       properties:
         is_locked: {type: boolean}
         has_key: {type: boolean}
+        master_keys: {type: string, nullable: true}
+        master_key_in_use: {type: string, nullable: true}
+        is_master_key_replaced: {type: boolean}
+        left_to_reseal: {type: integer}
         is_rotating: {type: boolean}
         users: {type: integer}
         secrets: {type: integer}

@@ -11,7 +11,8 @@ use base::{Name, NodeId, limits};
 use crypto::Digest;
 
 use crate::{
-    CERTIFICATES_MAX_BYTES, OwnCertificate, SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
+    CERTIFICATES_MAX_BYTES, Origin, OwnCertificate, Resealed, SECRET_MAX_BYTES, SECRETS_MAX_BYTES,
+    Secret, State,
 };
 
 const ACTOR_MAX_BYTES: usize = 64;
@@ -48,14 +49,16 @@ pub enum Action {
     PutCertificate(OwnCertificate),
     /// Deletes one.
     DeleteCertificate(String),
-    /// Lets the authority with this salt issue, unless a rotation is in progress.
-    Rotate(Digest),
+    /// Lets another authority issue, in this trust domain, unless a rotation is in progress.
+    Rotate(Origin, Digest),
     /// Ends a rotation.
     Retire,
     /// Records the voters and the removed nodes.
     Members(Vec<NodeId>, Vec<NodeId>),
     /// The hash of the record with this number is in the ledger, at this position.
     Anchored(u64, u64),
+    /// Moves these values to the master key that is in use.
+    Reseal(Vec<Resealed>),
 }
 
 choice!(Action {
@@ -68,10 +71,11 @@ choice!(Action {
     7 => DeleteSecret(name),
     8 => PutCertificate(certificate),
     9 => DeleteCertificate(name),
-    10 => Rotate(salt),
+    10 => Rotate(origin, domain),
     11 => Retire,
     12 => Members(voters, retired),
     13 => Anchored(number, position),
+    14 => Reseal(values),
 });
 
 /// Why a command has changed nothing.
@@ -144,9 +148,10 @@ impl State {
             Action::DeleteCertificate(name) => {
                 certificates.extract_if(.., |it| it.name == *name).count() > 0
             }
-            Action::Rotate(_) if authorities.previous.is_some() => false,
-            Action::Rotate(salt) => {
-                authorities.previous = Some(core::mem::replace(&mut authorities.current, *salt));
+            Action::Rotate(..) if authorities.previous.is_some() => false,
+            Action::Rotate(origin, domain) => {
+                authorities.domain = Some(*domain);
+                authorities.previous = Some(core::mem::replace(&mut authorities.current, *origin));
                 true
             }
             Action::Retire => authorities.previous.take().is_some(),
@@ -163,6 +168,10 @@ impl State {
                     *members = (voters.clone(), retired.clone());
                     return Ok(1);
                 }
+                false
+            }
+            Action::Reseal(values) => {
+                values.iter().for_each(|it| self.take_resealed(it));
                 false
             }
             Action::Anchored(number, position) => {
@@ -213,7 +222,10 @@ impl Action {
             Action::DeleteSecret(name) => format!("delete secret {name}"),
             Action::PutCertificate(it) => format!("set certificate {}", it.name),
             Action::DeleteCertificate(name) => format!("delete certificate {name}"),
-            Action::Rotate(_) => "rotate the authority".into(),
+            Action::Rotate(Origin { key: Some(key), .. }, _) => {
+                format!("rotate the authority, under the master key {key}")
+            }
+            Action::Rotate(..) => "rotate the authority".into(),
             Action::Retire => "retire the previous authority".into(),
             Action::Members(voters, retired) if retired.is_empty() => {
                 format!("members{}", numbers(voters))
@@ -221,7 +233,7 @@ impl Action {
             Action::Members(voters, retired) => {
                 format!("members{}, removed{}", numbers(voters), numbers(retired))
             }
-            Action::Anchored(..) => String::new(),
+            Action::Anchored(..) | Action::Reseal(_) => String::new(),
         };
         text.replace(char::is_control, "?")
     }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crypto::{Digest, Random, SealingKey};
+use crypto::{Random, SealingKey};
 use tls::{Authority, Certificate, Identity, Key, Name};
 
 use crate::State;
@@ -61,6 +61,11 @@ impl Issuer {
         self.state = state.clone();
     }
 
+    /// The node has another key.
+    pub fn set_key(&mut self, key: &SealingKey) {
+        (self.key, self.derived, self.fresh) = (key.clone(), None, 0..0);
+    }
+
     /// Mixes new bits into its generator.
     pub fn reseed(&mut self, bits: &[u8]) {
         self.random.reseed(bits);
@@ -103,11 +108,11 @@ impl Issuer {
         Identity::new(&self.chain(&own, names, &validity), own)
     }
 
-    /// The SPIFFE name with this path. Like the authority, the trust domain outlives a restore.
+    /// The SPIFFE name with this path.
     pub fn uri(&self, path: &str) -> String {
         alloc::format!(
             "spiffe://coterie-{:.16}{path}",
-            alloc::format!("{}", Digest(self.key.derive(&[], "coterie trust domain")))
+            alloc::format!("{}", self.state.authorities.domain(&self.key))
         )
     }
 

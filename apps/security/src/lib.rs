@@ -11,6 +11,7 @@ extern crate alloc;
 mod audit;
 mod change;
 mod issuer;
+mod resealing;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,8 @@ pub const VERSION: u32 = 9;
 pub use audit::{RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
 pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
+pub use resealing::Resealed;
 pub use state::{
-    Authorities, CERTIFICATES_MAX_BYTES, OwnCertificate, SECRET_MAX_BYTES, SECRETS_MAX_BYTES,
-    Secret, State,
+    Authorities, CERTIFICATES_MAX_BYTES, Origin, OwnCertificate, SECRET_MAX_BYTES,
+    SECRETS_MAX_BYTES, Secret, State,
 };

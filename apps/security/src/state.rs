@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use acl::Policy;
 use base::codec::{Codec, Decoded, ensure, record};
 use base::{NodeId, limits};
-use crypto::{Digest, SealingKey};
+use crypto::{Digest, KeyName, SealingKey};
 use tls::{Authority, Certificate, Identity, Key};
 
 use crate::Trail;
@@ -25,23 +25,49 @@ const _: () = assert!(
         < limits::SERVICE_STATE_MAX_BYTES - 4 * 1024
 );
 
-/// The salts from which the keys of the certificate authority are derived.
+/// What the key of a certificate authority is derived from. The first one has the default, so that the owner
+/// knows it before the cluster runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Authorities {
-    /// That of the one that issues. It is zero at first, so that the owner knows the authority before the
-    /// cluster runs.
-    pub current: Digest,
-    /// During a rotation, that of its predecessor.
-    pub previous: Option<Digest>,
+pub struct Origin {
+    /// Random bytes.
+    pub salt: Digest,
+    /// The master key, unless it is still the first.
+    pub key: Option<KeyName>,
 }
 
-record!(Authorities { current, previous });
+record!(Origin { salt, key });
+
+/// The certificate authorities.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Authorities {
+    /// The one that issues. Its master key also seals the secrets.
+    pub current: Origin,
+    /// During a rotation, its predecessor.
+    pub previous: Option<Origin>,
+    /// The trust domain, once that is no longer derived from the master key.
+    pub(crate) domain: Option<Digest>,
+}
+
+record!(Authorities { current, previous, domain });
 
 impl Authorities {
+    /// The generation of a key that is in use.
+    pub fn sealer<'a>(&self, key: &'a SealingKey) -> &'a SealingKey {
+        key.named(self.current.key)
+    }
+
+    /// What the SPIFFE names are made of. It outlives rotations and restores.
+    pub fn domain(&self, key: &SealingKey) -> Digest {
+        self.domain.unwrap_or_else(|| Digest(self.sealer(key).derive(&[], "coterie trust domain")))
+    }
+
     /// The authority that issues, and its predecessor.
     pub fn derive(&self, key: &SealingKey) -> (Authority, Option<Authority>) {
-        let derive =
-            |salt: Digest| Authority::new(Key::of_secret(key.derive(&salt.0, "coterie authority")));
+        let derive = |it: Origin| {
+            Authority::new(Key::of_secret(
+                key.named(it.key).derive(&it.salt.0, "coterie authority"),
+            ))
+        };
         (derive(self.current), self.previous.map(derive))
     }
 
@@ -65,12 +91,16 @@ record!(Secret { name, sealed });
 impl Secret {
     /// Encrypts a value.
     pub fn seal(name: &str, value: &[u8], key: &SealingKey, random: [u8; 32]) -> Secret {
-        Secret { name: name.into(), sealed: key.seal(&format!("secret {name}"), value, random) }
+        Secret { name: name.into(), sealed: key.seal(&Secret::label(name), value, random) }
     }
 
     /// The value, if this is the key that has sealed it.
     pub fn open(&self, key: &SealingKey) -> Option<Vec<u8>> {
-        key.open(&format!("secret {}", self.name), &self.sealed).ok()
+        key.open(&Secret::label(&self.name), &self.sealed).ok()
+    }
+
+    pub(crate) fn label(name: &str) -> String {
+        format!("secret {name}")
     }
 
     /// The size of the value.
@@ -86,12 +116,14 @@ pub struct OwnCertificate {
     pub name: String,
     /// It, and those of its issuers.
     pub chain: Vec<Certificate>,
-    sealed_key: Vec<u8>,
+    pub(crate) sealed_key: Vec<u8>,
 }
 
 record!(OwnCertificate { name, chain, sealed_key } if !Vec::is_empty(&chain));
 
 impl OwnCertificate {
+    pub(crate) const LABEL: &str = "certificate";
+
     /// Encrypts its key.
     pub fn seal(
         name: &str,
@@ -102,13 +134,13 @@ impl OwnCertificate {
         OwnCertificate {
             name: name.into(),
             chain,
-            sealed_key: key.seal("certificate", &own.secret(), random),
+            sealed_key: key.seal(Self::LABEL, &own.secret(), random),
         }
     }
 
     /// What a server shows, if this is the key that has sealed it.
     pub fn open(&self, key: &SealingKey) -> Option<Identity> {
-        let secret = key.open("certificate", &self.sealed_key).ok()?.try_into().ok()?;
+        let secret = key.open(Self::LABEL, &self.sealed_key).ok()?.try_into().ok()?;
         Some(Identity::new(&self.chain, Key::of_secret(secret)))
     }
 

@@ -19,6 +19,13 @@ fn apply(state: &mut State, action: Action) -> Result<usize, Refused> {
     result
 }
 
+fn rotation(salt: &[u8], key: Option<&SealingKey>) -> Action {
+    Action::Rotate(
+        Origin { salt: Digest::of(salt), key: key.map(SealingKey::name) },
+        Digest::of(b""),
+    )
+}
+
 fn rules(words: &str) -> Vec<Rule> {
     words.split(' ').map(|it| Rule::parse(it.as_bytes(), &|_| true).unwrap()).collect()
 }
@@ -109,12 +116,7 @@ fn clients_of_either_authority_are_served_during_a_rotation() {
             issuer.chain(&Key::of_secret([2; 32]), &[Name::Host("a".into())], &(0..=u64::MAX));
         (chain, issuer.anchors().to_vec())
     };
-    let steps = [
-        Action::Retire,
-        Action::Rotate(Digest::of(b"1")),
-        Action::Rotate(Digest::of(b"2")),
-        Action::Retire,
-    ];
+    let steps = [Action::Retire, rotation(b"1", None), rotation(b"2", None), Action::Retire];
     let [before, during, again, after] = steps.map(&mut step);
     assert_eq!(during, again);
     let trusts = |anchors: &[Certificate]| {
@@ -125,4 +127,38 @@ fn clients_of_either_authority_are_served_during_a_rotation() {
         [&before.1, &during.1, &after.1].map(|it| trusts(it)),
         [[true, true, false], [true; 3], [false, true, true]]
     );
+}
+
+#[test]
+fn the_old_master_key_is_needed_until_all_is_sealed_again() {
+    let (old, new, mut state) = (key(), SealingKey::new([2; 32]), State::default());
+    let (both, random) = (new.clone().after(Some(old.clone())), &mut Random::predictable(1));
+    let secret =
+        |name: &str, value, key| Action::PutSecret(Secret::seal(name, value, key, [0; 32]));
+    for number in 0..20 {
+        apply(&mut state, secret(&format!("n{number}"), b"old", &old)).unwrap();
+    }
+    let parts = (vec![Certificate(vec![0; 9])], Key::of_secret([2; 32]));
+    apply(&mut state, Action::PutCertificate(OwnCertificate::seal("a", parts, &old, [0; 32])))
+        .unwrap();
+    assert!(state.can_change(&old, &both) && !state.can_change(&both, &new));
+    assert_eq!(state.authorities.anchors(&both), state.authorities.anchors(&old));
+
+    apply(&mut state, rotation(b"1", Some(&new))).unwrap();
+    apply(&mut state, Action::Retire).unwrap();
+    let (late, revision) = (state.reseal(&both, random), state.revision());
+    apply(&mut state, secret("n0", b"new", &new)).unwrap();
+    apply(&mut state, Action::Reseal(late)).unwrap();
+    for left in [13, 5] {
+        assert_eq!((state.stale_count(&both), state.can_change(&both, &new)), (left, false));
+        let batch = state.reseal(&both, random);
+        apply(&mut state, Action::Reseal(batch)).unwrap();
+    }
+    assert!(state.can_change(&both, &new) && !state.can_change(&both, &old));
+    assert_eq!(
+        ["n0", "n19"].map(|it| state.secret(it).unwrap().open(&new).unwrap()),
+        [b"new", b"old"]
+    );
+    assert!(state.certificates[0].open(&new).is_some() && state.revision() == revision + 1);
+    assert!(state.secrets.iter().all(|it| it.open(&old).is_none()));
 }

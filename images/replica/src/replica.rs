@@ -74,6 +74,8 @@ pub enum LogOutput {
     ServiceMessage { to: ServiceId, from: NodeId, content: Bytes },
     /// The switch reports that this node is gone.
     Unreachable(NodeId),
+    /// The node has another link key on its disk, with this key for secrets.
+    Key(alloc::boxed::Box<crypto::SealingKey>),
     /// A message for the node's log.
     Log(Level, &'static str, String),
     /// A line of the Raft trace.
@@ -110,6 +112,7 @@ pub struct ReplicatedLog {
     tracing: Tracing,
     same_number: SameNumber,
     comparing: Comparing,
+    keys: encryption::Keys,
 }
 
 /// The parts that exist only after the disk has been read.
@@ -149,6 +152,7 @@ impl ReplicatedLog {
             tracing: Tracing::default(),
             same_number: SameNumber::default(),
             comparing: Comparing::default(),
+            keys: encryption::Keys::default(),
         }
     }
 
@@ -323,6 +327,7 @@ impl ReplicatedLog {
                 self.take_from_admission(output, now);
             } else if member.admission.awaits_disk() && self.store.are_notes_durable() {
                 member.admission.handle_durable(now);
+                self.use_written_key(now);
             } else if let Some(message) = member.links.poll_message() {
                 self.take_message(message, now);
             } else if let Some(output) = member.raft.poll_output() {

@@ -43,6 +43,9 @@ pub enum Effect {
     SeizeDisk(Ticket),
     /// The image that runs is confirmed, so the machine need not go back to the other one.
     EndTrial,
+    /// Give the node another link key, for good. [`Event::Key`](crate::Event::Key) follows, or else the
+    /// response to this request says why not.
+    ReplaceKey(RequestId, Box<crypto::LinkKey>),
     /// Work with TCP connections.
     Stream(StreamAction),
     /// Send a UDP datagram. It may be lost.

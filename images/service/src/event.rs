@@ -68,6 +68,8 @@ pub enum Event<'a> {
     StoreBlocked(bool),
     /// These are the users, certificates and secrets from now on.
     Security(&'a alloc::sync::Arc<security::State>),
+    /// This takes the place of [`Start::sealing`](crate::Start::sealing).
+    Key(&'a crypto::SealingKey),
     /// A client's request was refused. Only one service is told.
     Refused(acl::Refusal),
     /// A client has connected to a port of the service. [`Event::Ready`] follows.

@@ -77,8 +77,12 @@ fn header(
 
 /// The cipher for the key of the file.
 fn wrapping(key: &MasterKey, share: &[u8]) -> Option<Cipher> {
-    let salt = [share, &public_key(key.0)].concat();
-    Some(Cipher::new(&hkdf(&shared_secret(key.0, share)?, &salt, "age-encryption.org/v1/X25519")))
+    let salt = [share, &public_key(key.secret)].concat();
+    Some(Cipher::new(&hkdf(
+        &shared_secret(key.secret, share)?,
+        &salt,
+        "age-encryption.org/v1/X25519",
+    )))
 }
 
 /// That of a header up to [`END`].
@@ -224,7 +228,10 @@ mod tests {
     }
 
     #[test]
-    fn a_key_file_has_exactly_one_key() {
+    fn a_key_file_has_one_key_and_perhaps_its_predecessor() {
+        let both = MasterKey::new([1; 32]).successor([2; 32]);
+        assert_eq!(MasterKey::parse(&both.to_text()).as_ref(), Some(&both));
+        assert!(MasterKey::parse(&both.to_text().repeat(2)).is_none());
         let text = MasterKey::new([1; 32]).to_text();
         assert!(MasterKey::parse(&format!("\u{feff}{}", text.replace('\n', " \r\n"))).is_some());
         for wrong in

@@ -3,31 +3,58 @@
 
 use std::fmt;
 
-use base::ClusterId;
+use base::{ClusterId, NodeId};
 use bech32::{Bech32, Hrp};
-use crypto::{Digest, KEY_BYTES, SealingKey, SigningKey, hkdf};
+use crypto::{KEY_BYTES, LinkKey, SealingKey, SigningKey, hkdf};
 
 const PREFIX: Hrp = Hrp::parse_unchecked("age-secret-key-");
 
-/// The key. Its text is an identity of `age`, so that program can decrypt backups.
+/// The key, and its predecessor until that is retired. Its text is an identity of `age`, so that program can
+/// decrypt backups.
 #[derive(Clone, PartialEq, Eq)]
-pub struct MasterKey(pub(crate) [u8; KEY_BYTES]);
+pub struct MasterKey {
+    pub(crate) secret: [u8; KEY_BYTES],
+    previous: Option<[u8; KEY_BYTES]>,
+}
 
 impl MasterKey {
     /// The key of these secret random bytes.
     pub fn new(secret: [u8; KEY_BYTES]) -> MasterKey {
-        MasterKey(secret)
+        MasterKey { secret, previous: None }
     }
 
-    /// Reads a file with one key, and any comments.
+    /// The key of these bytes, with this one as its predecessor.
+    #[must_use]
+    pub fn successor(&self, secret: [u8; KEY_BYTES]) -> MasterKey {
+        MasterKey { secret, previous: Some(self.secret) }
+    }
+
+    /// Its predecessor.
+    pub fn previous(&self) -> Option<MasterKey> {
+        self.previous.map(MasterKey::new)
+    }
+
+    /// This key without its predecessor.
+    #[must_use]
+    pub fn alone(&self) -> MasterKey {
+        MasterKey::new(self.secret)
+    }
+
+    /// Reads a file with a key, perhaps its predecessor, and any comments.
     pub fn parse(text: &str) -> Option<MasterKey> {
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        let [line] = Vec::from_iter(lines.filter(|it| !it.is_empty() && !it.starts_with('#')))[..]
-        else {
-            return None;
+        let decode = |line| {
+            let (_, secret) = bech32::decode(line).ok().filter(|(prefix, _)| *prefix == PREFIX)?;
+            secret.try_into().ok()
         };
-        let (_, secret) = bech32::decode(line).ok().filter(|(prefix, _)| *prefix == PREFIX)?;
-        secret.try_into().ok().map(MasterKey)
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let lines = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+        match lines.map(decode).collect::<Option<Vec<_>>>()?[..] {
+            [secret] => Some(MasterKey::new(secret)),
+            [secret, previous] if secret != previous => {
+                Some(MasterKey::new(previous).successor(secret))
+            }
+            _ => None,
+        }
     }
 
     /// The text of its file.
@@ -35,30 +62,40 @@ impl MasterKey {
     /// # Panics
     /// Never: 32 bytes are few enough.
     pub fn to_text(&self) -> String {
-        let key = bech32::encode_upper::<Bech32>(PREFIX, &self.0).expect("it is short");
+        let encode = |it: &[u8]| bech32::encode_upper::<Bech32>(PREFIX, it).expect("it is short");
+        let previous =
+            self.previous.map(|it| format!("# The key that it replaces.\n{}\n", encode(&it)));
         format!(
-            "# The master key {} of a Coterie cluster. Keep it secret, and keep a copy.\n{key}\n",
-            self.name()
+            "# The master key {} of a Coterie cluster. Keep it secret, and keep a copy.\n{}\n{}",
+            self.name(),
+            encode(&self.secret),
+            previous.unwrap_or_default()
         )
     }
 
-    /// A name for it that reveals nothing.
+    /// A name for it that reveals nothing. Nodes show the same.
     pub fn name(&self) -> String {
-        Digest(*hkdf(&self.0, &[], "coterie name")).to_string()[..16].into()
+        self.sealing().name().to_string()
     }
 
     /// The key of secrets and of the certificate authority.
     pub fn sealing(&self) -> SealingKey {
-        SealingKey::new(*hkdf(&self.0, &[], "coterie sealing"))
+        SealingKey::new(*hkdf(&self.secret, &[], "coterie sealing"))
+            .after(self.previous().map(|it| it.sealing()))
     }
 
-    /// The key that vouches for the nodes of this cluster. A restored cluster has another.
-    pub fn link_authority(&self, cluster: ClusterId) -> SigningKey {
-        SigningKey::take(&mut hkdf(&self.0, &cluster.0.to_le_bytes(), "coterie links"))
+    /// The file of a link key, of these secret random bytes. It is of no use in a restored cluster.
+    pub fn issue(&self, owner: (ClusterId, NodeId), secret: [u8; KEY_BYTES]) -> Vec<u8> {
+        let derive = |key: MasterKey| {
+            let mut seed = hkdf(&key.secret, &owner.0.0.to_le_bytes(), "coterie links");
+            (SigningKey::take(&mut seed), key.sealing())
+        };
+        let generations = self.previous().into_iter().chain([self.alone()]).map(derive);
+        LinkKey::issue(&Vec::from_iter(generations), owner, secret)
     }
 
     pub(crate) fn backup_signer(&self) -> SigningKey {
-        SigningKey::take(&mut hkdf(&self.0, &[], "coterie backups"))
+        SigningKey::take(&mut hkdf(&self.secret, &[], "coterie backups"))
     }
 }
 

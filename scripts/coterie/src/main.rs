@@ -57,7 +57,7 @@ fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     match *command {
         Command::Clusters(command) => command.run(folder?)?,
         Command::Backups(command) => return command.run(folder),
-        Command::Security(command) => command.run(&folder?)?,
+        Command::Security(command) => command.run(folder?)?,
         Command::Nodes(command) => return command.run(folder?),
         Command::Network(command) => command.run(folder?)?,
         Command::Mesh(command) => command.run(folder?)?,

@@ -115,7 +115,7 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
     let mut warnings = without_effect(Some(&plan.cluster), &request.options);
     warnings.extend(plan.layout.risks(&plan.cluster));
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    if !folder.join("state").join(trust::FILE).exists() {
+    if !folder.join(origin::STATE).join(trust::FILE).exists() {
         eprintln!("note: {NOT_LOCKED}");
     }
     match request.is_json {

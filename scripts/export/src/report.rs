@@ -8,8 +8,7 @@ use super::bundle::{self, KUBEVIRT};
 use super::origin::STATE;
 use super::plan::{Node, Plan};
 use crate::Tool;
-use launcher::cluster::token;
-use launcher::cluster::trust;
+use launcher::cluster::{token, trust};
 use launcher::script;
 
 pub(super) fn to_json(plan: &Plan, folder: &Path, warnings: &[String]) -> Value {

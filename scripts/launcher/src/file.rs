@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
+use anyhow::Context;
+
 /// Permissions of a file that only its owner may read.
 pub const PRIVATE: u32 = 0o600;
 /// Permissions of any other file, less the user's umask.
@@ -33,6 +35,19 @@ pub fn read_start(path: &Path, limit: u64) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit).read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Deletes a file, if it exists.
+///
+/// # Errors
+/// If it is still there.
+pub fn remove_if_present(path: &Path) -> anyhow::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(error).context(format!("{}", path.display()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Creates or replaces a file, atomically and durably. It has this `mode` before it has any content.

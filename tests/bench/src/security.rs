@@ -16,7 +16,7 @@ use crate::figures::{Figures, median};
 use crate::machines::{self, Testbed};
 
 const CONNECTIONS: usize = 64;
-const IDLE: usize = 1_000;
+const IDLE: usize = 1_024;
 const SPAN: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         "--output",
         &folder.path().to_string_lossy(),
     ])?;
-    let (user, leader) = (User::read(folder.path())?, machines::leader(&cluster)?);
+    let (mut user, leader) = (User::read(folder.path())?, machines::leader(&cluster)?);
     let (port, term) = (cluster.resp_port(leader), cluster.raft(leader)?["term"].clone());
     let (mut rates, mut shares) = (Vec::new(), Vec::new());
     for _ in 0..runs {
@@ -52,14 +52,14 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.add("locked_sets_per_second", median(&rates), "1/s");
     figures.add("locked_share_of_open", median(&shares), "%");
     connections(figures, &cluster, &user, leader)?;
-    let gaps = ["rotate", "retire"].map(|step| gap_ms(&cluster, &user, (leader % 3 + 1, step)));
-    figures
-        .add(
-            "rotation_gap_max",
-            gaps.into_iter().try_fold(0.0, |most, it| it.map(|it| it.max(most)))?,
-            "ms",
-        )
-        .at_most(150.0);
+    for (command, figure) in [("ca", "rotation_gap_max"), ("key", "key_rotation_gap_max")] {
+        let mut longest = 0.0_f64;
+        for step in ["rotate", "retire"].repeat(runs) {
+            longest = longest.max(gap_ms(&cluster, &user, (leader % 3 + 1, [command, step]))?);
+            user.anchors = tls::Certificate::parse_all(cluster.run(&["ca"])?.as_bytes())?;
+        }
+        figures.add(figure, longest, "ms").at_most(150.0);
+    }
     ensure!(cluster.raft(leader)?["term"] == term, "there was an election");
     Ok(())
 }
@@ -107,8 +107,8 @@ fn connections(figures: &mut Figures, cluster: &Testbed, user: &User, node: u16)
     Ok(())
 }
 
-/// The longest time between two writes of a client during a step of `ca`.
-fn gap_ms(cluster: &Testbed, user: &User, (node, step): (u16, &str)) -> Result<f64> {
+/// The longest time between two writes of a client during a command.
+fn gap_ms(cluster: &Testbed, user: &User, (node, words): (u16, [&str; 2])) -> Result<f64> {
     let write = |mut connection, stop: &Stop| {
         let mut longest = Duration::ZERO;
         for count in (0..).take_while(|_| !stop.is_set()) {
@@ -118,6 +118,6 @@ fn gap_ms(cluster: &Testbed, user: &User, (node, step): (u16, &str)) -> Result<f
         }
         Ok(longest.as_secs_f64() * 1e3)
     };
-    let change = || cluster.run(&["ca", step]).and_then(|_| wait::sleep(SPAN / 6));
+    let change = || cluster.run(&words).and_then(|_| wait::sleep(SPAN / 6));
     Ok(threads::during([user.connect(cluster.resp_port(node), TIMEOUT)?.0], write, change)?.1[0])
 }

@@ -273,7 +273,7 @@ impl Machine {
         LinkKey::take(
             own,
             &mut LinkKey::issue(
-                (&authority, &crypto::SealingKey::new([7; 32])),
+                &[(authority, crypto::SealingKey::new([7; 32]))],
                 own,
                 random.bytes(),
             ),

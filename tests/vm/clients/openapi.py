@@ -210,7 +210,7 @@ def nodes(cluster):
     cluster.ask("delete", "/v1/links/disconnected", node=3)
 
 
-def security(cluster):
+def security(cluster, folder):
     cluster.ask("put", "/v1/users/shop", {"rules": "on ~shop:* +@all"})
     cluster.ask("post", "/v1/users/shop", {"rules": "-del"})
     cluster.get("/v1/users/shop")
@@ -219,6 +219,7 @@ def security(cluster):
     make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout - -addext"
     pem = subprocess.check_output(["openssl", *make.split(), "subjectAltName=DNS:a.test"])
     cluster.ask("put", "/v1/certificates/own", pem)
+    cluster.ask("put", "/v1/security/key", (folder / "keys/node-1.link").read_bytes())
     cluster.ask("put", "/v1/security/rotation")
     cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)
     authority = ssl.create_default_context(cadata=cluster.get("/v1/security/ca"))
@@ -252,7 +253,8 @@ def main(port, token_file, module):
     cluster.ask("post", "/v1/machine/ledger/link", "{}")
     store_and_ledger(cluster)
     traces(cluster)
-    items = mesh(cluster) + containers(cluster, Path(module).read_bytes()) + security(cluster)
+    items = mesh(cluster) + containers(cluster, Path(module).read_bytes())
+    items += security(cluster, Path(token_file).parent)
     events(cluster)
     needs_more = {"/v1/events", "/v1/ledger/consistency", "/v1/mesh/explain", "/v1/raft/replication"}
     needs_more.add("/v1/machine/disk")

@@ -66,5 +66,5 @@ pub use key::{
 pub use keyring::{Keyring, KeyringError, Signed};
 pub use link_key::{LinkKey, LinkKeyError};
 pub use random::Random;
-pub use sealing::{SealingKey, hkdf, hmac};
+pub use sealing::{KeyName, SealingKey, hkdf, hmac};
 pub use statement::Statement;

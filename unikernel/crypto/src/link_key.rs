@@ -4,8 +4,11 @@
 //! no dates, so links work whatever the clocks show. A node gets its key as a file:
 //!
 //! ```text
-//! version:1  secret key:32  public key of the cluster:32  credential:64  sealing key:32
+//! file        version:1  secret key:32  generation  [generation]
+//! generation  public key of the cluster:32  credential:64  sealing key:32
 //! ```
+//!
+//! There are two generations, the older first, while the master key is replaced.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -15,10 +18,13 @@ use base::{ClusterId, NodeId};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::{
-    KEY_BYTES, SIGNATURE_BYTES, SealingKey, Signature, SigningKey, VerifyingKey, public_key,
+    Forged, KEY_BYTES, KeyName, SIGNATURE_BYTES, SealingKey, Signature, SigningKey, TAG_BYTES,
+    VerifyingKey, hkdf, hmac, public_key,
 };
 
 const VERSION: u8 = 1;
+pub(crate) const GENERATIONS_MAX: usize = 2;
+const GENERATION_BYTES: usize = 2 * KEY_BYTES + SIGNATURE_BYTES;
 
 /// Why a file is not accepted as a node's key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -31,6 +37,35 @@ pub enum LinkKeyError {
     NotOurs,
 }
 
+/// What a node has of one master key.
+#[derive(Clone)]
+pub(crate) struct Generation {
+    authority: VerifyingKey,
+    pub(crate) credential: Signature,
+    sealing: SealingKey,
+    /// The key of [stamps](LinkKey::stamp).
+    gate: Zeroizing<[u8; KEY_BYTES]>,
+}
+
+impl Generation {
+    fn read(bytes: &[u8]) -> Option<Generation> {
+        let (authority, (credential, sealing)) = Codec::from_bytes(bytes).ok()?;
+        let (authority, sealing) =
+            (VerifyingKey::from_bytes(&authority).ok()?, SealingKey::new(sealing));
+        let gate = hkdf(&authority.to_bytes(), &[], "coterie link gate");
+        Some(Generation { authority, credential, sealing, gate })
+    }
+
+    fn vouches(&self, owner: (ClusterId, NodeId), public: &[u8], credential: &Signature) -> bool {
+        self.authority.verifies_message(&claim(owner, public, &self.sealing), credential)
+    }
+
+    fn stamp(&self, context: &[u8], message: &[u8]) -> [u8; TAG_BYTES] {
+        let digest = hmac(&*self.gate, &mut [context, message].into_iter());
+        core::array::from_fn(|at| digest[at])
+    }
+}
+
 /// The identity of a node on its links.
 #[derive(Clone)]
 pub struct LinkKey {
@@ -38,65 +73,127 @@ pub struct LinkKey {
     pub(crate) node: NodeId,
     pub(crate) secret: Zeroizing<[u8; KEY_BYTES]>,
     pub(crate) public: [u8; KEY_BYTES],
-    pub(crate) authority: VerifyingKey,
-    pub(crate) credential: Signature,
+    /// The oldest first.
+    pub(crate) generations: Vec<Generation>,
     /// The key of the cluster's secrets, which comes in the same file.
     pub sealing: SealingKey,
 }
 
 impl LinkKey {
-    /// Size of the file.
-    pub const FILE_BYTES: usize = 1 + 3 * KEY_BYTES + SIGNATURE_BYTES;
+    /// Maximum size of the file.
+    pub const FILE_MAX_BYTES: usize = 1 + KEY_BYTES + GENERATIONS_MAX * GENERATION_BYTES;
 
-    /// Makes the file for a node, from 32 secret random bytes. `authority` is the cluster's key.
+    /// Makes the file for a node, from 32 secret random bytes. Each generation has the cluster's key for
+    /// links, and that for secrets.
     pub fn issue(
-        (authority, sealing): (&SigningKey, &SealingKey),
-        (cluster, node): (ClusterId, NodeId),
+        generations: &[(SigningKey, SealingKey)],
+        owner: (ClusterId, NodeId),
         secret: [u8; KEY_BYTES],
     ) -> Vec<u8> {
-        let credential =
-            authority.sign_message(&claim((cluster, node), &public_key(secret), sealing));
-        let authority = authority.verifying_key().to_bytes();
-        [&[VERSION][..], &secret, &authority, &credential.0, &*sealing.0].concat()
+        let (mut file, public) = ([&[VERSION][..], &secret].concat(), public_key(secret));
+        for (authority, sealing) in generations {
+            file.extend(authority.verifying_key().to_bytes());
+            file.extend(authority.sign_message(&claim(owner, &public, sealing)).0);
+            file.extend(*sealing.secret);
+        }
+        file
     }
 
     /// Reads the file of this node, and zeroises it.
     ///
     /// # Errors
     /// If it is malformed, or was issued for another node.
-    pub fn take(
-        (cluster, node): (ClusterId, NodeId),
-        file: &mut [u8],
-    ) -> Result<LinkKey, LinkKeyError> {
-        let fields = Codec::from_bytes(file);
+    pub fn take(owner: (ClusterId, NodeId), file: &mut [u8]) -> Result<LinkKey, LinkKeyError> {
+        let key = LinkKey::read(owner, file);
         file.zeroize();
-        let Ok(((VERSION, secret), (authority, (credential, sealing)))) = fields else {
-            return Err(LinkKeyError::Malformed);
-        };
-        let authority =
-            VerifyingKey::from_bytes(&authority).map_err(|_| LinkKeyError::Malformed)?;
-        let (public, sealing) = (public_key(secret), SealingKey::new(sealing));
-        let key = LinkKey {
-            cluster,
-            node,
-            secret: secret.into(),
-            public,
-            authority,
-            credential,
-            sealing,
-        };
-        key.is_vouched_for(node, &public, &credential).then_some(key).ok_or(LinkKeyError::NotOurs)
+        let key = key.ok_or(LinkKeyError::Malformed)?;
+        let is_ours =
+            key.generations.iter().all(|it| it.vouches(owner, &key.public, &it.credential));
+        is_ours.then_some(key).ok_or(LinkKeyError::NotOurs)
     }
 
-    /// Whether this node's cluster has signed that `public` is the key of `node`.
-    pub(crate) fn is_vouched_for(
+    fn read((cluster, node): (ClusterId, NodeId), file: &[u8]) -> Option<LinkKey> {
+        let (secret, rest) = file.strip_prefix(&[VERSION])?.split_first_chunk()?;
+        let generations = rest.chunks(GENERATION_BYTES).map(Generation::read);
+        let generations = generations.take(GENERATIONS_MAX + 1).collect::<Option<Vec<_>>>()?;
+        let sealing = match &generations[..] {
+            [only] => only.sealing.clone(),
+            [old, new] => new.sealing.clone().after(Some(old.sealing.clone())),
+            _ => return None,
+        };
+        let public = public_key(*secret);
+        Some(LinkKey { cluster, node, secret: (*secret).into(), public, generations, sealing })
+    }
+
+    /// Whether some master key has signed both keys, so that nodes with either get a link.
+    pub fn overlaps(&self, other: &LinkKey) -> bool {
+        self.generations
+            .iter()
+            .any(|own| other.generations.iter().any(|it| it.authority == own.authority))
+    }
+
+    /// Whether the master key with this name has signed it.
+    pub fn is_under(&self, name: KeyName) -> bool {
+        self.sealing.generations().any(|it| it.name() == name)
+    }
+
+    /// Encrypts a later key of the same node, for its disk.
+    pub fn wrap(&self, later: &LinkKey, random: [u8; KEY_BYTES]) -> Vec<u8> {
+        let mut file = Zeroizing::new([&[VERSION][..], &*later.secret].concat());
+        for Generation { authority, credential, sealing, .. } in &later.generations {
+            file.extend([&authority.to_bytes()[..], &credential.0, &*sealing.secret].concat());
+        }
+        self.wrapping().seal("link key", &file, random)
+    }
+
+    /// The reverse; `None` if another key has wrapped it.
+    pub fn unwrap(&self, wrapped: &[u8]) -> Option<LinkKey> {
+        let mut file = self.wrapping().open("link key", wrapped).ok()?;
+        LinkKey::take((self.cluster, self.node), &mut file).ok()
+    }
+
+    fn wrapping(&self) -> SealingKey {
+        SealingKey::new(*hkdf(&*self.secret, &[], "coterie later key"))
+    }
+
+    /// Appends a MAC for each generation, and their number. Like `mac1` of WireGuard it authenticates nobody,
+    /// but lets a node drop the messages of strangers before it does any arithmetic on the curve: it takes
+    /// the cluster's public key, which is never sent.
+    pub fn stamp(&self, context: &[u8], message: &[u8]) -> Vec<u8> {
+        let stamps = self.generations.iter().flat_map(|it| it.stamp(context, message));
+        message.iter().copied().chain(stamps).chain([self.generations.len() as u8]).collect()
+    }
+
+    /// The message without its stamps.
+    ///
+    /// # Errors
+    /// Unless one of them is valid.
+    pub fn unstamp<'a>(&self, context: &[u8], stamped: &'a [u8]) -> Result<&'a [u8], Forged> {
+        let (count, rest) = stamped.split_last().ok_or(Forged)?;
+        let end = rest.len().checked_sub(TAG_BYTES * usize::from(*count));
+        let (message, stamps) =
+            rest.split_at(end.filter(|_| usize::from(*count) <= GENERATIONS_MAX).ok_or(Forged)?);
+        let is_valid = |it: &Generation| {
+            let wanted = u128::from_ne_bytes(it.stamp(context, message));
+            stamps.as_chunks().0.iter().any(|it| u128::from_ne_bytes(*it) == wanted)
+        };
+        self.generations.iter().any(is_valid).then_some(message).ok_or(Forged)
+    }
+
+    /// The newest master key of this node that has signed that `public` is the key of `node`.
+    pub(crate) fn voucher(
         &self,
         node: NodeId,
         public: &[u8],
-        credential: &Signature,
-    ) -> bool {
-        self.authority
-            .verifies_message(&claim((self.cluster, node), public, &self.sealing), credential)
+        credentials: &[[u8; SIGNATURE_BYTES]],
+    ) -> Option<KeyName> {
+        let vouches = |own: &&Generation| {
+            credentials
+                .iter()
+                .rev()
+                .any(|it| own.vouches((self.cluster, node), public, &Signature(*it)))
+        };
+        self.generations.iter().rfind(vouches).map(|it| it.sealing.name())
     }
 }
 
@@ -109,6 +206,6 @@ fn claim((cluster, node): (ClusterId, NodeId), public: &[u8], sealing: &SealingK
 
 impl fmt::Debug for LinkKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LinkKey of node {} under {:?}", self.node, self.authority)
+        write!(f, "LinkKey of node {} under {}", self.node, self.sealing.name())
     }
 }

@@ -1,8 +1,10 @@
 //! Keys that are derived from the cluster's master key, and secrets that are stored under them.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::codec::record;
 use hmac::{Hmac, KeyInit, Mac};
 use zeroize::Zeroizing;
 
@@ -24,48 +26,100 @@ pub fn hkdf(secret: &[u8], salt: &[u8], purpose: &str) -> Zeroizing<[u8; KEY_BYT
     hmac(&*key, &mut [purpose.as_bytes(), &[1]].into_iter()).into()
 }
 
-/// The key under which a cluster stores its secrets. All nodes have it, and none writes it to its disk.
+/// A name for a master key and what is derived from it. It reveals nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KeyName([u8; NAME_BYTES]);
+
+const NAME_BYTES: usize = 8;
+
+record!(KeyName(bytes));
+
+impl KeyName {
+    /// The name of the key that has sealed a secret.
+    pub fn of_sealed(sealed: &[u8]) -> Option<KeyName> {
+        sealed.first_chunk().copied().map(KeyName)
+    }
+}
+
+impl fmt::Display for KeyName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}
+
+/// The key under which a cluster stores its secrets. All nodes have it, and none writes it to its disk in
+/// clear. While the master key is replaced, it comes with its predecessor.
 #[derive(Clone)]
-pub struct SealingKey(pub(crate) Zeroizing<[u8; KEY_BYTES]>);
+pub struct SealingKey {
+    pub(crate) secret: Zeroizing<[u8; KEY_BYTES]>,
+    name: KeyName,
+    previous: Option<Box<SealingKey>>,
+}
 
 impl SealingKey {
     /// What sealing adds to the size.
-    pub const OVERHEAD_BYTES: usize = KEY_BYTES + TAG_BYTES;
+    pub const OVERHEAD_BYTES: usize = NAME_BYTES + KEY_BYTES + TAG_BYTES;
 
     /// A key of these secret bytes.
     pub fn new(secret: [u8; KEY_BYTES]) -> SealingKey {
-        SealingKey(secret.into())
+        let digest = hkdf(&secret, &[], "coterie name");
+        let name = KeyName(core::array::from_fn(|at| digest[at]));
+        SealingKey { secret: secret.into(), name, previous: None }
+    }
+
+    /// This key with a predecessor.
+    #[must_use]
+    pub fn after(self, previous: Option<SealingKey>) -> SealingKey {
+        SealingKey { previous: previous.map(Box::new), ..self }
+    }
+
+    /// Its name.
+    pub fn name(&self) -> KeyName {
+        self.name
+    }
+
+    /// This key, and then its predecessor.
+    pub fn generations(&self) -> impl Iterator<Item = &SealingKey> {
+        core::iter::successors(Some(self), |it| it.previous.as_deref())
+    }
+
+    /// The generation with this name, or else the oldest.
+    pub fn named(&self, name: Option<KeyName>) -> &SealingKey {
+        self.previous.as_deref().filter(|_| name != Some(self.name)).unwrap_or(self)
     }
 
     /// A secret for another purpose.
     pub fn derive(&self, salt: &[u8], purpose: &str) -> [u8; KEY_BYTES] {
-        *hkdf(&*self.0, salt, purpose)
+        *hkdf(&*self.secret, salt, purpose)
     }
 
-    /// Encrypts a secret, as `salt:32 text tag:16`. It only opens under the same label.
+    /// Encrypts a secret, as `name:8 salt:32 text tag:16`. It only opens under the same label.
     pub fn seal(&self, label: &str, text: &[u8], random: [u8; KEY_BYTES]) -> Vec<u8> {
         // A machine that repeats its random bytes must not use one key for two texts.
         let salt =
             hmac(&self.derive(&random, "coterie salt"), &mut [label.as_bytes(), text].into_iter());
-        let mut sealed = [&salt, text].concat();
-        let tag = self.cipher(&salt).encrypt(0, label.as_bytes(), &mut sealed[KEY_BYTES..]);
+        let mut sealed = [&self.name.0[..], &salt, text].concat();
+        let text = &mut sealed[NAME_BYTES + KEY_BYTES..];
+        let tag = self.cipher(&salt).encrypt(0, label.as_bytes(), text);
         sealed.extend(tag);
         sealed
     }
 
-    /// Decrypts a secret.
+    /// Decrypts a secret of any generation.
     ///
     /// # Errors
     /// If it was sealed with another key or label, or was changed.
     pub fn open(&self, label: &str, sealed: &[u8]) -> Result<Vec<u8>, Forged> {
-        let (salt, rest) = sealed.split_at_checked(KEY_BYTES).ok_or(Forged)?;
+        let name = KeyName::of_sealed(sealed);
+        let key = self.generations().find(|it| Some(it.name) == name).ok_or(Forged)?;
+        let (salt, rest) = sealed[NAME_BYTES..].split_at_checked(KEY_BYTES).ok_or(Forged)?;
         let (text, tag) = rest.split_last_chunk().ok_or(Forged)?;
         let mut text = text.to_vec();
-        self.cipher(salt).decrypt(0, label.as_bytes(), &mut text, tag).map(|()| text)
+        key.cipher(salt).decrypt(0, label.as_bytes(), &mut text, tag).map(|()| text)
     }
 
     fn cipher(&self, salt: &[u8]) -> Cipher {
-        Cipher::new(&hkdf(&*self.0, salt, "coterie secret"))
+        Cipher::new(&hkdf(&*self.secret, salt, "coterie secret"))
     }
 }
 
@@ -93,6 +147,9 @@ mod tests {
         assert_eq!(key.open("a", &sealed).unwrap(), b"text");
         assert_eq!(key.open("b", &sealed), Err(Forged));
         assert_eq!(SealingKey::new([3; KEY_BYTES]).open("a", &sealed), Err(Forged));
+        let both = SealingKey::new([3; KEY_BYTES]).after(Some(key.clone()));
+        assert_eq!(both.open("a", &sealed).unwrap(), b"text");
+        assert_eq!(key.open("a", &both.seal("a", b"text", [2; KEY_BYTES])), Err(Forged));
         assert_ne!(key.seal("a", b"next", [2; KEY_BYTES])[..KEY_BYTES], sealed[..KEY_BYTES]);
         for at in 0..sealed.len() {
             let mut changed = sealed.clone();

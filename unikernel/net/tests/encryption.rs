@@ -18,6 +18,13 @@ fn node(number: u16) -> NodeId {
     NodeId::new(number).unwrap()
 }
 
+fn link_key(masters: &[u8], owner: u16) -> LinkKey {
+    let derive = |it: &u8| (SigningKey::take(&mut [*it; 32]), crypto::SealingKey::new([*it; 32]));
+    let (own, secret) = ((CLUSTER, node(owner)), [owner as u8 ^ masters.len() as u8; 32]);
+    let mut file = LinkKey::issue(&Vec::from_iter(masters.iter().map(derive)), own, secret);
+    LinkKey::take(own, &mut file).unwrap()
+}
+
 /// Which key a machine has.
 #[derive(Clone, Copy, PartialEq)]
 enum Key {
@@ -35,6 +42,8 @@ struct Wire {
     prng: Prng,
     /// In percent.
     loss: u64,
+    delay_min_ms: u64,
+    /// What is added to that at random.
     delay_max_ms: u64,
     in_flight: Vec<(Instant, Vec<u8>)>,
     sent: Vec<Vec<u8>>,
@@ -46,7 +55,18 @@ impl Wire {
     fn new(seed: u64) -> Wire {
         let (links, in_flight, sent, received) = Default::default();
         let (now, pool, prng) = (Instant::ORIGIN, Pool::on_heap(8, PAGE_BYTES), Prng::new(seed));
-        Wire { now, links, pool, prng, loss: 0, delay_max_ms: 0, in_flight, sent, received }
+        Wire {
+            now,
+            links,
+            pool,
+            prng,
+            loss: 0,
+            delay_min_ms: 0,
+            delay_max_ms: 0,
+            in_flight,
+            sent,
+            received,
+        }
     }
 
     fn pair(keys: [Key; 2]) -> Wire {
@@ -67,18 +87,9 @@ impl Wire {
             Key::OfOtherCluster => (2, id),
             Key::OfNode(owner) => (1, owner),
         };
-        let (own, authority) = ((CLUSTER, node(owner)), SigningKey::take(&mut [authority; 32]));
         let secrets = Secrets {
             accepts_clear: key == Key::OwnMixed,
-            key: LinkKey::take(
-                own,
-                &mut LinkKey::issue(
-                    (&authority, &crypto::SealingKey::new([7; 32])),
-                    own,
-                    [owner as u8; 32],
-                ),
-            )
-            .unwrap(),
+            key: link_key(&[authority], owner),
             random: Random::predictable(self.prng.next_u64()),
         };
         Links::encrypted(config, self.pool.clone(), secrets, self.now)
@@ -136,7 +147,9 @@ impl Wire {
                 while let Some((_, frame)) = links.poll_transmit(self.now) {
                     assert!(frame.len() <= 1_514);
                     self.sent.push(frame.to_vec());
-                    let delay = Duration::from_millis(self.prng.below(self.delay_max_ms + 1));
+                    let delay = Duration::from_millis(
+                        self.delay_min_ms + self.prng.below(self.delay_max_ms + 1),
+                    );
                     if !self.prng.chance(self.loss, 100) {
                         self.in_flight.push((self.now + delay, frame.to_vec()));
                     }
@@ -342,4 +355,39 @@ fn a_flood_of_handshakes_is_limited_and_passes() {
     assert_eq!([wire.beat(1, 2), wire.beat(2, 1)], [Some(0); 2]);
     wire.start(3, 1, &[1], Key::Own);
     assert_eq!(wire.beat(3, 1), Some(0));
+}
+
+/// On a busy host, frames wait for seconds. Further handshakes would make that worse.
+#[test]
+fn a_slow_peer_costs_one_handshake() {
+    for (first, second) in [(1, 2), (2, 1)] {
+        let mut wire = Wire { delay_min_ms: 1_200, ..Wire::new(1) };
+        wire.start(first, 1, &[second], Key::Own);
+        wire.run(2_000);
+        wire.start(second, 1, &[first], Key::Own);
+        wire.run(8_000);
+        (0..40).for_each(|_| _ = wire.beat(first, second));
+        assert!(wire.received.len() > 20);
+        assert_eq!([Purpose::Response, Purpose::Conclusion].map(|it| wire.count(it)), [1, 1]);
+    }
+}
+
+#[test]
+fn the_master_key_changes_without_a_loss_and_the_old_one_is_then_refused() {
+    let mut wire = Wire::new(1);
+    (1..=3).for_each(|id| wire.start(id, 1, &[1, 2, 3], Key::Own));
+    wire.run(10);
+    // Node 3 is a thief, who has a session and gets no new key.
+    for (masters, is_thief_heard) in [(&[1, 2][..], true), (&[2], false)] {
+        for id in [2, 1] {
+            let now = wire.now;
+            wire.of(id).set_key(link_key(masters, id), now);
+            (0..20).for_each(|_| assert_eq!([wire.beat(1, 2), wire.beat(2, 1)], [Some(0); 2]));
+        }
+        assert_eq!([wire.beat(3, 1), wire.beat(2, 3)].map(|it| it.is_some()), [is_thief_heard; 2]);
+    }
+    assert_eq!(wire.count(Purpose::Conclusion), 3 + 1);
+    assert!(wire.refused(1, FrameError::Forged) > 0);
+    wire.start(3, 2, &[1], Key::OfOtherCluster);
+    assert_eq!(wire.beat(3, 1), Some(0), "that is the new key");
 }

@@ -91,6 +91,23 @@ impl Session {
         count
     }
 
+    /// Receives and advances for as long as either is possible, and returns how many bytes it has taken.
+    ///
+    /// # Errors
+    /// As for [`Session::advance`].
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, Error> {
+        let mut total = 0;
+        loop {
+            let taken = self.receive(&bytes[total..]);
+            total += taken;
+            if self.can_advance() {
+                self.advance()?;
+            } else if taken == 0 {
+                return Ok(total);
+            }
+        }
+    }
+
     /// Whether [`Session::advance`] has something to do.
     #[inline]
     pub fn can_advance(&self) -> bool {

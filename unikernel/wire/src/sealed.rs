@@ -3,9 +3,12 @@
 //!
 //! ```text
 //! prefix     version:1  purpose:1  zero:2  source:2  destination:2  cluster:8
-//! handshake  prefix  message of Noise                      session:4
+//! handshake  prefix  message  stamps:16 or 32  count:1     session:4
 //! sealed     prefix  ciphertext  tag:16  counter:8         session:4
 //! ```
+//!
+//! The message is one of Noise. That of an initiation is followed by the number of a session which, if the
+//! receiver has it, makes the handshake needless.
 //!
 //! The ciphertext is the rest of an envelope with its content, or nothing. The first four bytes of that
 //! envelope take the place of its checksum. The tag also covers the prefix.

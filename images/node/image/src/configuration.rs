@@ -66,7 +66,7 @@ pub fn identity(settings: &Settings, user_data: Vec<UserData>) -> Option<Identit
 /// The key of the node's links, if it has one.
 #[optimize(size)]
 pub fn link_key(settings: &Settings, user_data: &mut [UserData]) -> Option<LinkKey> {
-    let mut file = [0; LinkKey::FILE_BYTES];
+    let mut file = [0; LinkKey::FILE_MAX_BYTES];
     let mut given = user_data.iter_mut().rev().find_map(|it| it.link_key.take());
     // A file that is too long is as wrong as an empty one.
     let file = match firmware::read_file(LINK_KEY_FILE, &mut file).unwrap_or(Some(0)) {

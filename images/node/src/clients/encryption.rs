@@ -101,6 +101,11 @@ impl Clients {
         self.encryption.issuer.iter_mut().for_each(|issuer| issuer.set_state(state));
     }
 
+    /// The authority may have another key.
+    pub(crate) fn set_key(&mut self, key: &crypto::SealingKey) {
+        self.encryption.issuer.iter_mut().for_each(|issuer| issuer.set_key(key));
+    }
+
     /// Sets the host names and addresses by which clients know this node.
     pub(crate) fn set_hosts(&mut self, hosts: Vec<String>) {
         self.encryption.hosts = hosts;

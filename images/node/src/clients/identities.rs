@@ -59,17 +59,16 @@ impl Identities {
                 owned.map_or_else(|| issuer.identity(&[Name::Host(host.clone())]), |it| it.1);
             (host, protocols, Server::new(identity, Vec::new(), protocols, issuer.anchors()))
         });
-        let (mut session, mut rest) = (entry.2.accept(issuer.random()), &hello[..]);
+        let mut session = entry.2.accept(issuer.random());
         self.servers.push_back(entry);
         self.servers.drain(..self.servers.len().saturating_sub(SERVERS_MAX));
-        loop {
-            rest = &rest[session.receive(rest)..];
-            if rest.is_empty() {
-                self.regions.insert(socket, regions);
-                return Some(session);
-            }
-            session.can_advance().then(|| session.advance().ok())??;
+        // The step that answers it is left for a later turn.
+        let mut rest = &hello[session.receive(&hello)..];
+        if !rest.is_empty() {
+            rest = &rest[session.feed(rest).ok()?..];
         }
+        rest.is_empty().then(|| self.regions.insert(socket, regions))?;
+        Some(session)
     }
 
     /// The handshake of a connection is over, at this date in seconds since 1970.

@@ -163,6 +163,7 @@ impl Node {
             LogOutput::Log(level, service, text) => {
                 log::log!(logger: self.log.at(now), target: service, level, "{text}");
             }
+            LogOutput::Key(key) => self.follow_key(&key, now),
             LogOutput::Trace(line) => self.console.print_log(&line),
             LogOutput::RemovalEnded(node, result) => self.answer_removal(node, result, now),
             LogOutput::Failed(reason) => {

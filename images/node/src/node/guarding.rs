@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 
 use acl::Refusal;
 use base::{Duration, Instant, LogIndex};
+use crypto::{LinkKey, SealingKey};
 use kv::Reply;
 use kv::command::{Command, Read};
 use kv::service::Token;
@@ -83,6 +84,21 @@ impl Node {
             self.end_request(id, REVOKED, now);
         }
         self.services.broadcast(&|| Event::Security(&state), now);
+    }
+
+    /// Carries out [`service::Effect::ReplaceKey`].
+    #[cold]
+    pub(super) fn replace_key(&mut self, id: RequestId, key: LinkKey, now: Instant) {
+        if let Err(reason) = self.replica.replace_key(key, self.random.bytes(), now) {
+            self.end_request(id, Response::error(ErrorCode::Conflict, reason), now);
+        }
+    }
+
+    /// The node has another link key.
+    #[cold]
+    pub(super) fn follow_key(&mut self, key: &SealingKey, now: Instant) {
+        self.clients.set_key(key);
+        self.services.broadcast(&|| Event::Key(key), now);
     }
 
     /// Lets a change wait until this node has caught up. If its user has lost a right before, the read fails.

@@ -93,6 +93,7 @@ impl Node {
                 self.outputs.push_back(Output::Disk(Services::mark(service, request)))
             }
             Effect::SeizeDisk(ticket) => self.seize_disk(service, ticket, now),
+            Effect::ReplaceKey(id, key) => self.replace_key(id, *key, now),
             Effect::EndTrial => self.is_confirmed = true,
             Effect::Stream(action) => {
                 match action {

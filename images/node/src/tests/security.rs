@@ -1,6 +1,7 @@
 //! Users, the lock and TLS, as clients see them.
 
 mod encryption;
+mod keys;
 mod walks;
 
 use crypto::Digest;
@@ -25,18 +26,20 @@ pub(super) fn client() -> tls::Client {
 
 impl World {
     /// Sends a request with a bearer token, unless that is empty.
-    pub(super) fn call_as(&mut self, token: &str, request: &str, body: &str) -> Answer {
+    pub(super) fn call_as(&mut self, token: &str, request: &str, body: impl AsRef<[u8]>) -> Answer {
+        let body = body.as_ref();
         let field = if token.is_empty() {
             String::new()
         } else {
             format!("Authorization: Bearer {token}\r\n")
         };
         let text = format!(
-            "{request} HTTP/1.1\r\nHost: node\r\n{field}Content-Length: {}\r\n\r\n{body}",
+            "{request} HTTP/1.1\r\nHost: node\r\n{field}Content-Length: {}\r\n\r\n",
             body.len()
         );
         let connection = self.connect();
-        let mut response = self.send(connection, &text);
+        let mut response =
+            self.send_bytes(&[connection], &[text.as_bytes(), body].concat()).remove(0);
         for _ in 0..100 {
             if response.is_empty() {
                 response = self.send(connection, "");
@@ -226,10 +229,7 @@ fn secrets_and_passwords_reach_neither_the_disk_nor_a_report() {
         );
     }
     for (bytes, status) in [(16 << 10, 200), ((16 << 10) + 1, 413), (200 << 10, 413)] {
-        assert_eq!(
-            world.call_as(TOKEN, "PUT /v1/secrets/large", &"a".repeat(bytes)).status,
-            status
-        );
+        assert_eq!(world.call_as(TOKEN, "PUT /v1/secrets/large", "a".repeat(bytes)).status, status);
     }
     world.redis("SET a a-value-in-clear");
     assert_eq!(

@@ -62,7 +62,7 @@ pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: In
         .with_volumes(&[], images.as_slice());
     if has_key {
         let (own, authority) = ((settings.cluster, settings.id), SigningKey::take(&mut [4; 32]));
-        let mut file = LinkKey::issue((&authority, &sealing_key()), own, [own.1.get() as u8; 32]);
+        let mut file = LinkKey::issue(&[(authority, sealing_key())], own, [own.1.get() as u8; 32]);
         hardware.link_key = LinkKey::take(own, &mut file).ok();
         hardware.random = Random::predictable(now.as_millis() << 8 | u64::from(own.1.get()));
     }

@@ -7,28 +7,30 @@
 //! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
 //! ```
 //!
-//! Version 2 has the same fields, and says that the node refuses frames in clear. Versions 3 and 4 are 1 and
-//! 2 with a milestone in front: `index:8 term:8`.
+//! The version is 1 plus flags. 1 says that the node refuses frames in clear. With 2, a milestone follows the
+//! version (`index:8 term:8`), and with 4, then a wrapped link key (`length:4 bytes`).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::codec::{Codec, Custom, DecodeError, Writer, choice, record};
+use base::codec::{Codec, Custom, DecodeError, Reader, Writer, choice, record};
 use base::{LogIndex, NodeId, Term, limits};
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
 const VERSION: u8 = 1;
-const VERSION_ENCRYPTED: u8 = 2;
-/// Added to either.
+const IS_ENCRYPTED: u8 = 1;
 const WITH_MILESTONE: u8 = 2;
+const WITH_KEY: u8 = 4;
+pub(super) const KEY_MAX_BYTES: usize =
+    crypto::LinkKey::FILE_MAX_BYTES + crypto::SealingKey::OVERHEAD_BYTES;
 
 /// Maximum number of peers with a record: all members, and a few that are being removed.
-pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 16;
+pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 11;
 
 const _: () = assert!(
-    23 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES)
+    27 + KEY_MAX_BYTES + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES)
         <= store::NOTES_MAX_BYTES
 );
 
@@ -70,6 +72,8 @@ pub struct PeerProgress {
     pub is_encrypted: bool,
     /// The last entry that has changed who may use the node, if there is one.
     pub milestone: Option<(LogIndex, Term)>,
+    /// The link key that has replaced that of the hypervisor, wrapped by it.
+    pub key: Option<Vec<u8>>,
     /// The starts of this disk.
     pub history: History,
     /// Set if this disk is rejected.
@@ -79,7 +83,8 @@ pub struct PeerProgress {
 }
 
 record!(PeerProgress {
-    is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS; milestone
+    is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS;
+    milestone, key
 } if records.len() <= RECORDS_MAX);
 
 choice!(Option<Verdict> as VerdictFormat {
@@ -102,12 +107,13 @@ impl PeerProgress {
     /// Encodes the notes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let version = if self.is_encrypted { VERSION_ENCRYPTED } else { VERSION };
         let mut writer = Writer::new(&mut bytes);
-        match self.milestone {
-            Some(milestone) => milestone.write(writer.u8(version + WITH_MILESTONE)),
-            None => _ = writer.u8(version),
-        }
+        writer.u8(VERSION
+            + u8::from(self.is_encrypted) * IS_ENCRYPTED
+            + self.milestone.map_or(0, |_| WITH_MILESTONE)
+            + self.key.as_ref().map_or(0, |_| WITH_KEY));
+        self.milestone.iter().for_each(|it| it.write(&mut writer));
+        self.key.iter().for_each(|it| it.write(&mut writer));
         self.write(&mut writer);
         bytes
     }
@@ -117,18 +123,13 @@ impl PeerProgress {
     /// # Errors
     /// If they are of another version, or malformed.
     pub fn decode(bytes: &[u8]) -> Result<PeerProgress, DecodeError> {
-        match bytes {
-            [] => Ok(PeerProgress::default()),
-            [VERSION, rest @ ..] => PeerProgress::from_bytes(rest),
-            [VERSION_ENCRYPTED, rest @ ..] => {
-                Ok(PeerProgress { is_encrypted: true, ..PeerProgress::from_bytes(rest)? })
-            }
-            [version @ (3 | 4), rest @ ..] => {
-                let (milestone, notes) = Codec::from_bytes(rest)?;
-                let is_encrypted = version - WITH_MILESTONE == VERSION_ENCRYPTED;
-                Ok(PeerProgress { is_encrypted, milestone: Some(milestone), ..notes })
-            }
-            _ => Err(DecodeError),
-        }
+        let Some((version, rest)) = bytes.split_first() else { return Ok(PeerProgress::default()) };
+        let flags =
+            version.checked_sub(VERSION).filter(|it| *it < 2 * WITH_KEY).ok_or(DecodeError)?;
+        let (mut reader, has) = (Reader::new(rest), |flag| flags & flag != 0);
+        let milestone = has(WITH_MILESTONE).then(|| Codec::read(&mut reader)).transpose()?;
+        let key = has(WITH_KEY).then(|| Codec::read(&mut reader)).transpose()?;
+        let notes = PeerProgress::from_bytes(reader.rest())?;
+        Ok(PeerProgress { is_encrypted: has(IS_ENCRYPTED), milestone, key, ..notes })
     }
 }

@@ -70,6 +70,12 @@ impl Admission {
         self.note_progress(now);
     }
 
+    /// Has [`super::PeerProgress::key`] written at once.
+    pub(crate) fn set_key(&mut self, wrapped: alloc::vec::Vec<u8>, now: Instant) {
+        self.notes.key = Some(wrapped);
+        self.keep_now(now);
+    }
+
     /// See [`super::PeerProgress::milestone`].
     pub(crate) fn milestone(&self) -> Option<(LogIndex, Term)> {
         self.notes.milestone

@@ -1,20 +1,72 @@
-//! Takes the links from clear to encrypted, for good, keeps removed members out, and keeps a start from
-//! forgetting its users.
+//! Takes the links from clear to encrypted, for good, replaces their key, keeps removed members out, and
+//! keeps a start from forgetting its users.
 
 use alloc::string::String;
 
 use base::{Instant, LogIndex, NodeId};
-use crypto::Random;
+use crypto::{LinkKey, Random};
 use log::Level;
 use net::links::{self, Links, Protection, Secrets};
 
 use super::{LogOutput, Member, ReplicatedLog};
 use crate::ENCRYPTION_VERSION;
 
+const NOT_ENCRYPTED: &str =
+    "the links of this node are not encrypted yet; finish the upgrade first";
 const NO_KEY: &str =
     "the links of this node are encrypted, and it was started without its link key";
 
+/// The keys of the node beside the one that its links use.
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    /// That of the hypervisor. The next start may get it again, so it wraps later ones for the disk.
+    given: Option<LinkKey>,
+    /// One that is being written.
+    next: Option<LinkKey>,
+}
+
 impl ReplicatedLog {
+    /// Prefers the key on the disk, unless the hypervisor has given a later one, which does not unwrap it.
+    pub(super) fn recall_key(&mut self, wrapped: Option<&[u8]>) {
+        let Some(secrets) = &mut self.config.secrets else { return };
+        self.keys.given = Some(secrets.key.clone());
+        if let Some(later) = wrapped.and_then(|it| secrets.key.unwrap(it)) {
+            self.outputs.push_back(LogOutput::Key(later.sealing.clone().into()));
+            secrets.key = later;
+        }
+    }
+
+    /// Writes another link key to the disk, and then uses it. [`LogOutput::Key`] follows.
+    ///
+    /// # Errors
+    /// Why nothing has changed.
+    pub fn replace_key(
+        &mut self,
+        key: LinkKey,
+        random: [u8; 32],
+        now: Instant,
+    ) -> Result<(), &'static str> {
+        let member = self.member.as_mut().filter(|it| it.admission.is_encrypted());
+        let (member, given) = member.zip(self.keys.given.as_ref()).ok_or(NOT_ENCRYPTED)?;
+        if self.keys.next.is_some() {
+            return Err("another key is being written");
+        } else if !member.links.key().is_some_and(|it| it.overlaps(&key)) {
+            return Err("no master key of this node has signed the new key");
+        }
+        member.admission.set_key(given.wrap(&key, random), now);
+        self.keys.next = Some(key);
+        Ok(())
+    }
+
+    /// The notes are durable.
+    #[cold]
+    pub(super) fn use_written_key(&mut self, now: Instant) {
+        if let Some((member, key)) = self.member.as_mut().zip(self.keys.next.take()) {
+            self.outputs.push_back(LogOutput::Key(key.sealing.clone().into()));
+            member.links.set_key(key, now);
+        }
+    }
+
     /// See [`Links::renew`].
     pub fn renew_links(&mut self, random: Random, now: Instant) {
         match (&mut self.member, &mut self.config.secrets) {

@@ -165,6 +165,7 @@ impl ReplicatedLog {
         let epoch = u32::try_from(recovered.epoch).unwrap_or(u32::MAX);
         let life = links::Life { epoch, nonce: self.config.nonce };
         let is_encrypted = notes.is_encrypted;
+        self.recall_key(notes.key.as_deref());
         let mut admission =
             Admission::new(notes, life, promise_of(recovered), self.config.admission_timeout);
         if let Signed::Known(signed) = self.config.signed {

@@ -328,6 +328,7 @@ impl Service for Containers {
                 self.scheduler.handle_store_blocked(is_blocked);
             }
             Event::Security(state) => self.identities.state = state.clone(),
+            Event::Key(key) => self.identities.key = Some(key.clone()),
             Event::Entropy(entropy) => self.secret = secret_of(entropy),
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),

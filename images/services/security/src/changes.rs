@@ -1,13 +1,13 @@
 //! The commands that requests stand for. Passwords are hashed and secrets sealed before they reach the log.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use acl::{Login, Rule};
 use base::{Instant, NodeId};
 use bytes::Bytes;
-use crypto::Digest;
-use security::{Action, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret};
+use crypto::{Digest, LinkKey, SealingKey};
+use security::{Action, Origin, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret};
 use service::{ErrorCode, Request, Response, ServiceError, invalid};
 use shell::{Record, Value};
 use tls::{Certificate, Invalid, Key};
@@ -16,8 +16,19 @@ use crate::{NO_KEY, Security, numbers};
 
 const IN_CLEAR: &str =
     "the serial line is logged, so give the password as #HASH, with its SHA-256 hash";
+const STILL_NEEDED: ServiceError = ServiceError::new(
+    ErrorCode::Conflict,
+    "the authority, a secret or a certificate still needs a master key that the new key lacks",
+);
 
 impl Security {
+    /// The next key of this node, which must open all that the present one does.
+    pub(crate) fn link_key(&self, file: &[u8]) -> Result<LinkKey, ServiceError> {
+        let (present, _) = self.keys.as_ref().ok_or(NO_KEY)?;
+        let key = LinkKey::take(self.own, &mut file.to_vec()).map_err(invalid)?;
+        self.state.can_change(present, &key.sealing).then_some(key).ok_or(STILL_NEEDED)
+    }
+
     /// `None` if the request changes nothing.
     pub(crate) fn action_of(
         &mut self,
@@ -29,7 +40,9 @@ impl Security {
             .split_first()
             .map_or((String::new(), &[][..]), |(name, rest)| (text(name), rest));
         let body = rest.first().map_or(&[][..], |body| body);
-        let key = self.keys.as_ref().map(|(key, _)| key).ok_or(NO_KEY);
+        let authorities = &self.state.authorities;
+        let keys = self.keys.as_ref().map(|(key, _)| key).ok_or(NO_KEY);
+        let key = keys.clone().map(|it| authorities.sealer(it));
         Ok(Some(match *command {
             "user.set" if caller.grant.login == Login::SYSTEM && rest.iter().any(has_password) => {
                 return Err(invalid(IN_CLEAR));
@@ -47,7 +60,18 @@ impl Security {
             "acl.deluser" => Action::DeleteUsers(arguments.iter().map(text).collect()),
             "lock" => key.map(|_| Action::Lock(true))?,
             "unlock" => Action::Lock(false),
-            "rotate" => key.map(|_| Action::Rotate(Digest(self.random.bytes())))?,
+            "rotate" => {
+                let named =
+                    keys?.generations().map(SealingKey::name).find(|it| it.to_string() == name);
+                if named.is_none() && !name.is_empty() {
+                    return Err(invalid("key: this node has no master key with that name"));
+                }
+                let origin = Origin {
+                    salt: Digest(self.random.bytes()),
+                    key: named.or(authorities.current.key),
+                };
+                Action::Rotate(origin, authorities.domain(key?))
+            }
             "retire" => Action::Retire,
             "secret.put" if body.len() > SECRET_MAX_BYTES => {
                 return Err(ServiceError::of(ErrorCode::TooLarge, Refused::TooLarge));

@@ -1,10 +1,12 @@
-//! What the service does without a request: the leader records the members and locks a cluster that starts
-//! locked, and a replica of the ledger anchors the audit trail. No change waits for any of it.
+//! What the service does without a request: the leader records the members, locks a cluster that starts
+//! locked, and moves secrets to a new master key. A replica of the ledger anchors the audit trail. No change
+//! waits for any of it.
 
 use alloc::boxed::Box;
 use alloc::format;
 
 use base::{Duration, Instant, NodeId};
+use crypto::{Random, SealingKey};
 use kv::Reply;
 use security::{Action, State};
 use service::{Effect, ErrorCode, Outcome, Roster, Ticket};
@@ -31,6 +33,7 @@ pub(crate) struct Chores {
     /// When to look for work; `None` while there is none, or some is in progress.
     due: Option<Instant>,
     is_busy: bool,
+    is_resealing: bool,
     anchor_at: Option<Instant>,
     /// The record whose hash is being appended.
     anchoring: Option<u64>,
@@ -47,6 +50,7 @@ impl Chores {
             has_ledger: true,
             due: None,
             is_busy: false,
+            is_resealing: false,
             anchor_at: None,
             anchoring: None,
         }
@@ -72,9 +76,18 @@ impl Chores {
         self.due
     }
 
-    pub(crate) fn poll_effect(&mut self, state: &State, now: Instant) -> Option<Effect> {
+    pub(crate) fn poll_effect(
+        &mut self,
+        state: &State,
+        key: Option<(&SealingKey, &mut Random)>,
+        now: Instant,
+    ) -> Option<Effect> {
         self.due.take_if(|due| *due <= now)?;
-        let proposal = self.action(state).map(|action| Effect::Propose(TICKET, own_change(action)));
+        let batch = key.filter(|_| self.is_leader).map(|(key, random)| state.reseal(key, random));
+        let resealing = batch.filter(|it| !it.is_empty()).map(Action::Reseal);
+        self.is_resealing = resealing.is_some();
+        let action = resealing.or_else(|| self.action(state));
+        let proposal = action.map(|action| Effect::Propose(TICKET, own_change(action)));
         let effect = proposal.or_else(|| self.anchor(state, now));
         self.is_busy = effect.is_some();
         effect
@@ -117,6 +130,7 @@ impl Chores {
     }
 
     pub(crate) fn handle_outcome(&mut self, outcome: Outcome, now: Instant) -> Option<Effect> {
+        let goes_on = self.is_resealing && matches!(outcome, Outcome::Applied(_));
         match (self.anchoring.take(), outcome) {
             (Some(number), Outcome::Executed(Reply::Array(ref receipt)))
                 if let Some(Reply::Integer(position)) = receipt.first() =>
@@ -130,7 +144,7 @@ impl Chores {
             (Some(_), _) => self.anchor_at = Some(now + ANCHOR_RETRY_AFTER),
             (None, _) => {}
         }
-        (self.is_busy, self.due) = (false, Some(now + RETRY_AFTER));
+        (self.is_busy, self.due) = (false, Some(if goes_on { now } else { now + RETRY_AFTER }));
         None
     }
 }

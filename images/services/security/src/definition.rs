@@ -71,7 +71,10 @@ pub const DEFINITION: Definition = Definition {
         item("PUT", "/v1/security/lock", "lock"),
         item("DELETE", "/v1/security/lock", "unlock"),
         item("GET", "/v1/security/ca", "ca").needing(Permission::ANY),
-        item("PUT", "/v1/security/rotation", "rotate"),
+        item("PUT", "/v1/security/key", "key"),
+        Route::new("PUT", "/v1/security/rotation", "rotate", |request, _| {
+            parameters(request, &["key"])
+        }),
         item("DELETE", "/v1/security/rotation", "retire"),
         Route::new("GET", "/v1/security/audit", "audit", |request, _| {
             parameters(request, &["after"])

@@ -18,7 +18,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::{Codec, DecodeError};
-use base::{Instant, LiteMap, NodeId};
+use base::{ClusterId, Instant, LiteMap, NodeId};
 use bytes::Bytes;
 use crypto::{Random, SealingKey};
 use security::{Action, Change, Issuer, Refused, State};
@@ -46,9 +46,12 @@ enum Pending {
     Query(Request),
     /// The result of the change that this command has asked for.
     Change(&'static str),
+    /// The new key of this node to be on its disk.
+    Key,
 }
 
 struct Security {
+    own: (ClusterId, NodeId),
     state: Arc<State>,
     keys: Option<(SealingKey, Issuer)>,
     random: Random,
@@ -66,6 +69,7 @@ impl Security {
         let mut random = Random::predictable(start.seed);
         random.reseed(&start.entropy.to_le_bytes());
         Security {
+            own: (start.cluster, start.id),
             state: Arc::default(),
             keys: start.sealing.map(|key| (key.clone(), Issuer::new(key.clone(), random.fork()))),
             random,
@@ -88,6 +92,9 @@ impl Security {
             let change = Change { actor: request.caller.name().into(), action };
             self.pending.insert(id, Pending::Change(request.command));
             self.effects.push_back(Effect::Propose(Ticket(id.0), change.to_bytes().into()));
+        } else if let ("key", [_, file]) = (request.command, &request.arguments[..]) {
+            self.effects.push_back(Effect::ReplaceKey(id, self.link_key(file)?.into()));
+            self.pending.insert(id, Pending::Key);
         } else if request.command.starts_with("acl")
             || matches!(request.command, "status" | "refusals" | "shell.ca")
         {
@@ -126,6 +133,20 @@ impl Security {
         self.effects.extend(result.err().map(|error| Effect::Respond(id, Response::Error(error))));
     }
 
+    fn set_key(&mut self, new: &SealingKey) {
+        if let Some((key, issuer)) = &mut self.keys {
+            issuer.set_key(new);
+            *key = new.clone();
+        }
+        let is_waiting =
+            |(id, it): (&RequestId, &Pending)| matches!(it, Pending::Key).then_some(*id);
+        for id in Vec::from_iter(self.pending.iter().filter_map(is_waiting)) {
+            self.pending.remove(&id);
+            self.effects.push_back(Effect::Respond(id, changes::response(("key", 1), &[])));
+        }
+        self.chores.wake();
+    }
+
     fn set_state(&mut self, state: State) {
         self.state = state.into();
         self.keys.iter_mut().for_each(|(_, issuer)| issuer.set_state(&self.state));
@@ -159,6 +180,7 @@ impl Service for Security {
                 self.random.reseed(&bits.to_le_bytes());
                 self.keys.iter_mut().for_each(|(_, issuer)| issuer.reseed(&bits.to_le_bytes()));
             }
+            Event::Key(key) => self.set_key(key),
             Event::Refused(refusal) => self.refusals.note(refusal, now),
             _ => {}
         }
@@ -172,7 +194,10 @@ impl Service for Security {
         self.effects
             .pop_front()
             .or_else(|| self.confirmations.poll_effect(self.state.revision(), now))
-            .or_else(|| self.chores.poll_effect(&self.state, now))
+            .or_else(|| {
+                let key = self.keys.as_ref().map(|(key, _)| (key, &mut self.random));
+                self.chores.poll_effect(&self.state, key, now)
+            })
     }
 
     fn state_machine(&mut self) -> Option<&mut dyn StateMachine> {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use acl::{Area, Caller, Credential, User};
 use base::Instant;
+use crypto::SealingKey;
 use service::query::number;
 use service::{Request, Response, ServiceError, forbidden, invalid};
 use shell::{Listing, Record, Report, Value};
@@ -84,9 +85,20 @@ impl Security {
     fn status(&self) -> Record {
         let (state, (records, hash)) = (&self.state, self.state.trail.head());
         let (anchored, position) = state.trail.anchor;
+        let key = self.keys.as_ref().map(|(key, _)| key);
+        let names = |key: &SealingKey| {
+            Vec::from_iter(key.generations().map(|it| it.name().to_string())).join(" ")
+        };
         Record::default()
             .with("is_locked", state.policy.is_locked())
             .with("has_key", self.keys.is_some())
+            .with("master_keys", key.map(|it| Value::text(names(it))))
+            .with(
+                "master_key_in_use",
+                key.map(|it| Value::text(state.authorities.sealer(it).name())),
+            )
+            .with("is_master_key_replaced", state.authorities.current.key.is_some())
+            .with("left_to_reseal", key.map_or(0, |it| state.stale_count(it)))
             .with("is_rotating", state.authorities.previous.is_some())
             .with("users", state.policy.users().len())
             .with("secrets", state.secrets.len())

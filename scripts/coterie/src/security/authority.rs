@@ -16,13 +16,13 @@ pub(crate) struct Request {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-enum Action {
+pub(super) enum Action {
     Show,
     Rotate,
     Retire,
 }
 
-const ROTATION: &str = "/v1/security/rotation";
+pub(super) const ROTATION: &str = "/v1/security/rotation";
 
 impl Request {
     pub(super) fn run(&self, cluster: &Cluster) -> anyhow::Result<()> {
@@ -38,10 +38,7 @@ impl Request {
             }
         };
         let report = cluster.change(method, ROTATION, &[])?;
-        let anchors = trust::fetch(&cluster.description)?;
-        if trust::is_remembered() || launcher::cluster::remote::current().is_some() {
-            trust::remember(&anchors)?;
-        }
+        cluster.follow_authority()?;
         let next = format!("give all clients what '{show}' prints, and then run '{retire}'");
         let text = match (method, report["result"] == "changed") {
             ("PUT", true) => format!("a new authority issues the certificates; {next}"),

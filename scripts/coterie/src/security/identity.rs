@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use base::notation::Unit;
 use launcher::arguments::absolute_path;
 use launcher::cluster::state::Folder;
 use launcher::cluster::{absolute, trust};
@@ -13,8 +14,6 @@ use serde_json::json;
 use super::{Cluster, print};
 use crate::command_line::parse_name;
 
-/// A rotation of the authority needs no more time than this, and an outage may last most of a day.
-const RENEW_AFTER: Duration = Duration::from_secs(3_600);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
@@ -25,12 +24,24 @@ pub(crate) struct Options {
     /// The folder for identity.pem and ca.pem (default: coterie-NAME)
     #[arg(long, value_name = "DIR", value_parser = absolute_path())]
     output: Option<PathBuf>,
-    /// Keep running, and replace the files every hour
+    /// Keep running, and replace the files regularly
     #[arg(long)]
     watch: bool,
+    /// The time between two renewals; all clients have a new authority after it
+    #[arg(long, value_name = "SECONDS", default_value = "1h", requires = "watch")]
+    #[arg(value_parser = parse_interval)]
+    every: u64,
     /// Print the result as JSON
     #[arg(long = "json")]
     is_json: bool,
+}
+
+/// An identity must outlast some failed renewals.
+fn parse_interval(text: &str) -> Result<u64, String> {
+    match Unit::SECONDS.parse(text)? {
+        seconds @ 1..=43_200 => Ok(seconds),
+        _ => Err("must be from 1 second to 12 hours".into()),
+    }
 }
 
 impl Options {
@@ -46,7 +57,11 @@ impl Options {
             let _ = outcome
                 .as_ref()
                 .inspect_err(|error| eprintln!("warning: the identity was not renewed: {error:#}"));
-            std::thread::sleep(if outcome.is_ok() { RENEW_AFTER } else { RETRY_AFTER });
+            std::thread::sleep(if outcome.is_ok() {
+                Duration::from_secs(self.every)
+            } else {
+                RETRY_AFTER
+            });
             outcome = self.write(folder, &output);
         }
     }

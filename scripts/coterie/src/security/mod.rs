@@ -3,6 +3,7 @@
 mod authority;
 mod identity;
 mod lock;
+mod master;
 mod proxy;
 mod stores;
 mod trail;
@@ -12,7 +13,7 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use launcher::cluster::state::{Description, Folder};
-use launcher::cluster::{api, client, containers, enter, status, trust};
+use launcher::cluster::{api, client, containers, enter, remote, status, trust};
 use launcher::program::UsageError;
 use serde_json::Value;
 use tls::Certificate;
@@ -48,6 +49,11 @@ pub(crate) enum Command {
     /// After 'rotate', clients may trust the old authority or the new one. Give them the new file, and then
     /// 'retire' the old authority.
     Ca(authority::Request),
+    /// Show or replace the master key, and with it the keys of all nodes, the secrets and the authority
+    ///
+    /// After 'rotate', the old key and the new one are both valid. Give all clients what 'ca' prints, and
+    /// then 'retire' the old key. No node restarts. If a step is interrupted, repeat it.
+    Key(master::Request),
     /// Write a certificate and a key by which a program outside the cluster is a service of the mesh
     ///
     /// Callers need it for the rules in 'callers', and instances for 'instance_tls'. A user gets the identity
@@ -58,13 +64,15 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    pub(crate) fn run(self, folder: &Folder) -> anyhow::Result<()> {
+    pub(crate) fn run(self, selected: Folder) -> anyhow::Result<()> {
+        let folder = &selected;
         match self {
             Self::Secure(options) => lock::run(&Cluster::connect(folder)?, &options),
             Self::User(request) => request.run(folder),
             Self::Secret(request) => request.run(folder, stores::SECRETS),
             Self::Certificate(request) => request.run(folder, stores::CERTIFICATES),
             Self::Ca(request) => request.run(&Cluster::connect(folder)?),
+            Self::Key(request) => request.run(selected),
             Self::Identity(options) => options.run(folder),
             Self::AuditTrail(options) => trail::show(&Cluster::connect(folder)?, &options),
         }
@@ -81,6 +89,15 @@ impl Cluster {
     fn connect(folder: &Folder) -> anyhow::Result<Cluster> {
         let description = enter(folder)?;
         Ok(Cluster { anchors: trust::fetch(&description)?, description })
+    }
+
+    /// Lets later commands trust the authorities that the cluster has now, and returns them.
+    fn follow_authority(&self) -> anyhow::Result<Vec<Certificate>> {
+        let anchors = trust::fetch(&self.description)?;
+        if trust::is_remembered() || remote::current().is_some() {
+            trust::remember(&anchors)?;
+        }
+        Ok(anchors)
     }
 
     fn get(&self, path: &str) -> anyhow::Result<Value> {

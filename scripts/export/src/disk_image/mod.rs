@@ -4,8 +4,8 @@
 mod contents;
 mod grub;
 
-use std::fs::{File, Permissions};
-use std::io::{Read, Write, stdout};
+use std::fs::Permissions;
+use std::io::{Write, stdout};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -92,8 +92,7 @@ fn check_vacant(path: &Path) -> anyhow::Result<()> {
 
 /// Reads user data, if a node would boot with it.
 fn read_user_data(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(USER_DATA_MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    let bytes = launcher::file::read_start(path, USER_DATA_MAX_BYTES as u64 + 1)?;
     ensure!(
         bytes.len() <= USER_DATA_MAX_BYTES,
         "it is larger than {} KiB",

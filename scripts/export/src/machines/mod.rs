@@ -198,10 +198,13 @@ fn key_of_running(
     if !reports.iter().any(|it| it["links"] == "encrypted") {
         return Ok((None, false));
     }
-    let own = Some(folder.join(master_key::FILE)).filter(|it| it.exists());
-    let key = master_key::current(request.machines.key.as_deref().or(own.as_deref()))?.context(
+    // The copy in the folder may be older than that of the context.
+    let given = request.machines.key.as_deref();
+    let own = || master_key::read(&folder.join(master_key::FILE)).ok();
+    let key = master_key::current(given)?.or_else(own).context(
         "new nodes need the cluster's master key; name keys/master of its first export with --key",
     )?;
+    master_key::check(cluster, &key)?;
     Ok((Some(key), reports.iter().any(|it| it["clients"] == "locked")))
 }
 

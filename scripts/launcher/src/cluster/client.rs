@@ -26,8 +26,8 @@ pub(super) const SHELL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
 
-/// A word in the reply of a locked cluster to a Redis client without TLS …
-const LOCKED_REPLY: &str = "TLS";
+/// The start of the reply of a locked cluster to a Redis client without TLS, after its code …
+const LOCKED_REPLY: &str = "this cluster is locked";
 /// … and the field in its response to an HTTP client.
 const LOCKED_FIELD: &str = "coterie-clients";
 

@@ -1,7 +1,6 @@
 //! Keeps other users of the host away from a cluster, and its machines away from the host.
 
-use std::fs::{self, File, Permissions};
-use std::io::Read;
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -48,8 +47,7 @@ pub(super) fn sandbox() -> Vec<String> {
 /// Looks at the program's libraries: asking it would take a twentieth of the time of a start.
 fn has_seccomp() -> Option<()> {
     let folders = std::env::var_os("PATH")?;
-    let program = std::env::split_paths(&folders).find_map(|it| File::open(it.join(QEMU)).ok())?;
-    let mut head = Vec::new();
-    program.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    let head = std::env::split_paths(&folders)
+        .find_map(|it| crate::file::read_start(&it.join(QEMU), HEAD_BYTES).ok())?;
     memchr::memmem::find(&head, b"libseccomp.so").map(drop)
 }

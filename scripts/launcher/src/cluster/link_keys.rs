@@ -43,7 +43,7 @@ impl Links {
 }
 
 /// The file of a node, in a cluster's folder.
-pub(super) fn path(folder: &Path, node: u16) -> PathBuf {
+pub fn path(folder: &Path, node: u16) -> PathBuf {
     keys::path(folder, node).with_extension(EXTENSION)
 }
 
@@ -81,8 +81,7 @@ pub(super) fn exist(folder: &Path) -> bool {
 /// # Errors
 /// If the number or the cluster's ID is invalid.
 pub fn issue(master: &MasterKey, description: &Description, node: u16) -> anyhow::Result<Vec<u8>> {
-    let own = owner(description, node)?;
-    Ok(LinkKey::issue((&master.link_authority(own.0), &master.sealing()), own, keys::new_secret()?))
+    Ok(master.issue(owner(description, node)?, keys::new_secret()?))
 }
 
 fn owner(description: &Description, node: u16) -> anyhow::Result<(ClusterId, NodeId)> {

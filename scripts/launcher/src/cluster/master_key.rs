@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 pub use backup::MasterKey;
+use serde_json::Value;
 
-use super::{keys, link_keys, remote, state_dir};
+use super::state::Description;
+use super::{api, containers, keys, link_keys, remote, state_dir};
 use crate::file;
 
 /// Its file, in a cluster's folder.
@@ -62,8 +64,46 @@ pub fn current(given: Option<&Path>) -> anyhow::Result<Option<MasterKey>> {
     }
 }
 
+/// Checks that this is the key of the running cluster, and returns `GET /v1/security`.
+///
+/// # Errors
+/// If it is another, or no node tells.
+pub fn check(description: &Description, key: &MasterKey) -> anyhow::Result<Value> {
+    let status = containers::document(api::ask(description, "/v1/security", None)?)?;
+    let used = status["master_key_in_use"].as_str().context("the cluster's nodes have no keys")?;
+    ensure!(
+        key.sealing().generations().any(|it| it.name().to_string() == used),
+        "the cluster has the master key {used}, and this is {}; name the right file with --key",
+        key.name()
+    );
+    Ok(status)
+}
+
+/// Replaces the key where [`current`] finds it. Returns the path of a copy.
+///
+/// # Errors
+/// If it cannot be written.
+pub fn replace(given: Option<&Path>, key: &MasterKey) -> anyhow::Result<PathBuf> {
+    let kept = keep(key)?;
+    if let Some(path) = given.filter(|it| it.is_file()).map(fs::canonicalize).transpose()? {
+        // A copy that is kept for old backups must stay what it is.
+        if path.parent() != fs::canonicalize(&kept)?.parent() {
+            file::replace(&path, key.to_text().as_bytes(), file::PRIVATE)
+                .with_context(|| format!("{}", path.display()))?;
+        }
+    }
+    match remote::current() {
+        Some(remote) => remote.update_context(|it| it.key = Some(key.to_text()))?,
+        None => install(Path::new("."), key)?,
+    }
+    Ok(kept)
+}
+
 /// Keeps a copy that `down --wipe` does not delete, and returns its path.
-pub(super) fn keep(key: &MasterKey) -> anyhow::Result<PathBuf> {
+///
+/// # Errors
+/// If it cannot be written.
+pub fn keep(key: &MasterKey) -> anyhow::Result<PathBuf> {
     let folder = state_dir::state_home()?.join(KEPT);
     let path = folder.join(key.name());
     file::create_private_folder(&folder)

@@ -3,8 +3,8 @@
 //! The token is only in a file that its owner can read. Nodes get its hash, because everybody on the host can
 //! see their command lines.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
+use std::fs;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use anyhow::Context;
@@ -83,9 +83,7 @@ pub fn ensure(folder: &Path) -> anyhow::Result<()> {
 }
 
 fn create(path: &Path) -> std::io::Result<()> {
-    let mut random = [0; 16];
-    File::open("/dev/urandom")?.read_exact(&mut random)?;
-    let line = format!("{:032x}\n", u128::from_be_bytes(random));
+    let line = hex::encode(&super::keys::new_secret()?[..16]) + "\n";
     file::replace(path, line.as_bytes(), file::PRIVATE)
 }
 

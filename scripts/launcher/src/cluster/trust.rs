@@ -3,7 +3,6 @@
 //! A local cluster has them in a file from the moment that it is locked, and a remote one in its context.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -125,8 +124,23 @@ pub(super) fn repair() -> bool {
 pub fn remember(anchors: &[Certificate]) -> anyhow::Result<()> {
     add(anchors);
     match remote::current() {
-        Some(remote) => remote.save_anchors(to_pem(anchors)),
+        Some(remote) => remote.update_context(|it| it.ca = Some(to_pem(anchors))),
         None => write(Path::new("."), anchors),
+    }
+}
+
+/// Later commands trust nothing else that a retired master key has made.
+///
+/// # Errors
+/// If that cannot be stored.
+pub fn restrict(anchors: &[Certificate], key: &MasterKey) -> anyhow::Result<()> {
+    match remote::current() {
+        Some(_) => remember(anchors),
+        None if is_remembered() => {
+            let pem = to_pem(&[anchors, &first_anchors(key)].concat());
+            Ok(file::replace(Path::new(FILE), pem.as_bytes(), file::SHARED)?)
+        }
+        None => Ok(()),
     }
 }
 
@@ -151,9 +165,8 @@ pub(super) fn write(folder: &Path, anchors: &[Certificate]) -> anyhow::Result<()
 ///
 /// # Errors
 /// If the file cannot be deleted.
-pub fn forget() -> std::io::Result<()> {
-    fs::remove_file(FILE)
-        .or_else(|error| (error.kind() == ErrorKind::NotFound).then_some(()).ok_or(error))
+pub fn forget() -> anyhow::Result<()> {
+    file::remove_if_present(Path::new(FILE))
 }
 
 /// Makes the new cluster in this folder a locked one.

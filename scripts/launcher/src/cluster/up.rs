@@ -403,10 +403,8 @@ pub fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
 
 /// A random cluster ID. Nodes ignore messages of other clusters.
 pub fn random_id() -> anyhow::Result<String> {
-    use std::io::Read;
-    let mut bytes = [0; 8];
-    std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(format!("{:016x}", u64::from_be_bytes(bytes).max(1)))
+    let number = crypto::Random::new(super::keys::new_secret()?).number() as u64;
+    Ok(format!("{:016x}", number.max(1)))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ static KEYS: LazyLock<[LinkKey; 2]> = LazyLock::new(|| {
     [1, 2].map(|number| {
         let (own, authority) = ((CLUSTER, node(number)), SigningKey::take(&mut [7; 32]));
         let mut file = LinkKey::issue(
-            (&authority, &crypto::SealingKey::new([7; 32])),
+            &[(authority, crypto::SealingKey::new([7; 32]))],
             own,
             [number as u8; 32],
         );
@@ -54,7 +54,13 @@ pub(super) fn run(bytes: &[u8]) {
                 let purpose = Purpose::ALL[usize::from(input.below(5))];
                 let (prefix, length) =
                     (purpose.prefix(CLUSTER, other, node(1 + side as u16)), input.u8());
-                deliver(&[&prefix, input.take(length.into()), &frame[frame.len() - 4..]].concat());
+                let (number, mut body) =
+                    (&frame[frame.len() - 4..], input.take(length.into()).to_vec());
+                if length % 2 == 0 {
+                    // A removed node can make these.
+                    body = KEYS[0].stamp(&[&prefix, number].concat(), &body);
+                }
+                deliver(&[&prefix, &body[..], number].concat());
             }
             (4, _) => {
                 epoch += 1;

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use acl::Rule;
 use backup::MasterKey;
 use base::codec::Codec;
-use crypto::Random;
+use crypto::{LinkKey, Random};
 use security::{Action, Change, State};
-use tls::{Authority, Certificate, Client, Expected, Identity, Key, Name, Server, Session};
+use tls::{Authority, Certificate, Client, Expected, Identity, Key, Name, Server};
 
 use crate::input::Input;
 
@@ -20,18 +20,6 @@ static OWN: LazyLock<(Certificate, Key)> = LazyLock::new(|| {
     let key = Key::of_secret([2; 32]);
     (AUTHORITY.issue(&key, &[Name::Host(HOST.into())], &(0..=100)), key)
 });
-
-fn feed(session: &mut Session, mut bytes: &[u8]) -> Result<(), tls::Error> {
-    loop {
-        let taken = session.receive(bytes);
-        bytes = &bytes[taken..];
-        if session.can_advance() {
-            session.advance()?;
-        } else if taken == 0 {
-            return Ok(());
-        }
-    }
-}
 
 /// Somebody between a client and a server changes, cuts and replaces what they send.
 pub(super) fn handshake(bytes: &[u8]) {
@@ -46,7 +34,7 @@ pub(super) fn handshake(bytes: &[u8]) {
     let client =
         client.connect(Expected { host: HOST.into(), uri: None }, 50, Random::predictable(1));
     let mut sides = [client.expect("the name is valid"), server.accept(Random::predictable(2))];
-    feed(&mut sides[0], &[]).expect("a client begins");
+    sides[0].feed(&[]).expect("a client begins");
     for turn in 0..5 {
         let from = &mut sides[turn % 2];
         from.send(MESSAGE);
@@ -59,7 +47,7 @@ pub(super) fn handshake(bytes: &[u8]) {
             _ => {}
         }
         let to = &mut sides[1 - turn % 2];
-        if feed(to, &flight).is_err() {
+        if to.feed(&flight).is_err() {
             return;
         }
         assert!(
@@ -128,4 +116,6 @@ pub(super) fn envelope(bytes: &[u8]) {
     file.splice(at..at, input.rest().iter().copied());
     assert_eq!(backup::unseal(&*KEYS, &file[..], std::io::sink()).is_ok(), file == *FILE);
     let _ = MasterKey::parse(&String::from_utf8_lossy(bytes));
+    let owner = (base::ClusterId(1), crate::node(1));
+    let _ = LinkKey::take(owner, &mut [&[1], bytes].concat());
 }

@@ -1,6 +1,6 @@
 //! An intruder on the cluster's network, and changes of users among faults.
 
-use base::{Duration, Prng};
+use base::{Duration, NodeId, Prng};
 use kv::Reply;
 use sim::plan::{Plan, node};
 use sim::world::World;
@@ -96,4 +96,26 @@ fn replicas_agree_while_rights_change_among_crashes_and_snapshots() {
         3,
         "allowed, refused at once, and refused when applied: {outcomes:?}"
     );
+}
+
+/// The leader is removed while its machine stands still. It still has its sessions, and clients.
+#[test]
+fn a_removed_node_is_counted_and_changes_nothing() {
+    for seed in 0..4 {
+        let mut world = cluster(seed, true);
+        let old = world.leader();
+        let others = Vec::from_iter(world.others(old));
+        world.pause_for(old, SECOND.times(5));
+        world.run_for(SECOND);
+        assert_eq!(world.order(others[0], &format!("raft remove {old}")).1, 0);
+        let before = Vec::from_iter(others.iter().map(|id| world.term(*id)));
+        world.type_line(old, "kv set stolen 1");
+        world.run_for(SECOND.times(10));
+        assert_eq!(before, Vec::from_iter(others.iter().map(|id| world.term(*id))));
+        assert_eq!(world.command(others[0], "EXISTS stolen"), Reply::Integer(0));
+        let refused = |id: &NodeId| world.node(*id).unwrap().raft().unwrap().counters().strangers;
+        assert!(others.iter().map(refused).sum::<u64>() > 0, "seed {seed}");
+        world.retire(old);
+        world.check_recovery();
+    }
 }

@@ -17,6 +17,8 @@ const MARK: &str = "a-marked-secret-value";
 const REDIS_CLI: &str = r#"redis-cli -p $REDIS --tls --cacert "$COTERIE_CA""#;
 const CURL: &str = r#"curl -sS --noproxy '*' --cacert "$COTERIE_CA""#;
 const WITH_CERTIFICATE: &str = r#"--cert "$COTERIE_CERT" --key "$COTERIE_CERT_KEY""#;
+const ASK_OWN: &str = "curl -sS --noproxy '*' --cacert own.pem --resolve db.test:$HTTP:127.0.0.1 \
+    https://db.test:$HTTP/readyz";
 
 fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
@@ -128,12 +130,6 @@ pub fn life(world: &mut World) -> Result<()> {
     cluster.run(&["capture", "1", &text(&capture)])?;
     cluster.run(&["secret", "set", "db", &text(&secret)])?;
     cluster.run(&["run", SERVER, "--name", "web", "--user", "shop", "--secret", "db"])?;
-    let expect_secret = |cluster: &Cluster| {
-        wait::until("the container has the secret", 6 * ELECTION_WITHIN, || {
-            Ok(cluster.proxy(1, "web", "/size/run/secrets/db")?.text.trim()
-                == MARK.len().to_string())
-        })
-    };
     expect_secret(&cluster)?;
     ensure!(
         cluster.proxy(1, "web", "/count")?.status == 502,
@@ -170,6 +166,12 @@ pub fn life(world: &mut World) -> Result<()> {
     Ok(())
 }
 
+fn expect_secret(cluster: &Cluster) -> Result<()> {
+    wait::until("the container has the secret", 6 * ELECTION_WITHIN, || {
+        Ok(cluster.proxy(1, "web", "/size/run/secrets/db")?.text.trim() == MARK.len().to_string())
+    })
+}
+
 fn own_certificate(cluster: &Cluster, shop: &Path) -> Result<()> {
     let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 20 -subj /CN=own \
         -addext subjectAltName=DNS:db.test -addext basicConstraints=CA:false \
@@ -179,9 +181,7 @@ fn own_certificate(cluster: &Cluster, shop: &Path) -> Result<()> {
         ["own.pem", "own.key", "key.pem"].map(|it| text(&shop.join(it)));
     cluster.fails(&["certificate", "set", "own", &certificate, &other], &["does not belong"])?;
     cluster.run(&["certificate", "set", "own", &certificate, &key])?;
-    let ask = "curl -sS --noproxy '*' --cacert own.pem --resolve db.test:$HTTP:127.0.0.1 \
-     https://db.test:$HTTP/readyz";
-    expect(cluster, (shop, 2), ask, "healthy")?;
+    expect(cluster, (shop, 2), ASK_OWN, "healthy")?;
     cluster.prints(&["status"], &["warning", "'own' expires"])
 }
 
@@ -249,6 +249,93 @@ pub fn rotation(world: &mut World) -> Result<()> {
         "the old authority still vouches"
     );
     cluster.run(&["status", "--check"]).map(drop)
+}
+
+/// No write fails while the master key is replaced and a node is off. Then nothing of the old key works.
+pub fn master_key(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = world.boot(&["--secure", "--nodes", "4", "--services", "raft"])?;
+    let shop = add_shop(world, &cluster)?;
+    let (mut user, secret) = (User::read(&shop)?, world.folder.join("secret"));
+    fs::write(&secret, MARK)?;
+    cluster.run(&["secret", "set", "db", &text(&secret)])?;
+    own_certificate(&cluster, &shop)?;
+    let [old_backup, old_key] = ["old-backup", "old-key"].map(|it| text(&world.folder.join(it)));
+    let link = cluster.folder().join("keys/node-4.link");
+    let (old_user, old_link) = (user.clone(), fs::read(&link)?);
+    fs::copy(cluster.folder().join("keys/master"), &old_key)?;
+    cluster.run(&["backup", &old_backup])?;
+    cluster.prints(&["key", "retire"], &["no rotation"])?;
+    cluster.control("kill", 4)?;
+    let before = cluster.shell_json(cluster.leader(Some(4))?, "raft status")?["term"].clone();
+    for step in ["rotate", "rotate", "retire"] {
+        let write = |node, stop: &Stop| count(&cluster, &user, node, stop);
+        println!(
+            "{step}: gaps of {:?}",
+            threads::during(NODES, write, || cluster.run(&["key", step]))?.1
+        );
+        user.anchors = tls::Certificate::parse_all(cluster.run(&["ca"])?.as_bytes())?;
+    }
+    ensure!(cluster.shell_json(1, "raft status")?["term"] == before, "there was an election");
+    ensure!(
+        old_user.connect(cluster.resp_port(1), ELECTION_WITHIN).is_err(),
+        "the old authority vouches"
+    );
+    cluster.fails(&["key", "rotate", "--key", &old_key], &["the cluster has the master key"])?;
+    cluster.prints(&["audit-trail"], &["under the master key"])?;
+
+    let new_link = fs::read(&link)?;
+    fs::write(&link, old_link)?;
+    let mut start = harness::Program(cluster.command(&["start", "4"]).spawn()?);
+    wait::until("the old link key is refused", 3 * ELECTION_WITHIN, || {
+        let counts = cluster.shell(1, "net")?;
+        Ok(counts.lines().any(|it| it.starts_with("forged") && !it.trim_end().ends_with(" 0")))
+    })?;
+    start.0.kill().and_then(|()| start.0.wait())?;
+    cluster.control_each("kill", &[1, 2, 3, 4])?;
+    fs::write(&link, new_link)?;
+    cluster.run(&["up"])?;
+    cluster.run(&["add"])?;
+    cluster.run(&["status", "--check"])?;
+    fs::write(shop.join("ca.pem"), cluster.run(&["ca"])?)?;
+    [4, 5].into_iter().try_for_each(|node| expect_access(&cluster, (&shop, node)))?;
+    expect(&cluster, (&shop, 5), ASK_OWN, "healthy")?;
+    cluster.run(&["run", SERVER, "--name", "web", "--user", "shop", "--secret", "db"])?;
+    cluster.run(&["backup", "--verify", &old_backup])?;
+    let restored = back_up_and_restore(world, &cluster)?;
+    expect_access(&restored, (&shop, 1))?;
+    expect_secret(&restored)
+}
+
+/// A ledger that is full, or has no quorum, cannot anchor the audit trail. Users are revoked all the same.
+pub fn without_ledger(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "5", "--disk-size", "16"])?;
+    let mut connection = cluster.redis(1)?;
+    for bytes in [30_000, 1_000, 1] {
+        let entry = "x".repeat(bytes);
+        let full = (0..).find_map(|_| harness::resp::append(&mut connection, &entry).err());
+        ensure!(format!("{full:?}").contains("full"), "{full:?}");
+    }
+    cluster.run(&["secure", "--force"])?;
+    for off in [&[][..], &[4, 5]] {
+        cluster.control_each("kill", off)?;
+        let shop = add_shop(world, &cluster)?;
+        let user = User::read(&shop)?;
+        user.connect(cluster.resp_port(2), ELECTION_WITHIN)?;
+        wait::sleep(Duration::from_secs(2))?;
+        cluster.run(&["user", "remove", "shop"])?;
+        for node in NODES {
+            let refusal = user.connect(cluster.resp_port(node), ELECTION_WITHIN).err();
+            ensure!(format!("{refusal:?}").contains("WRONGPASS"), "{refusal:?}");
+        }
+        fs::remove_dir_all(shop)?;
+    }
+    let trail = cluster.run(&["audit-trail"])?;
+    ensure!(
+        trail.matches("delete user shop").count() == 2 && !trail.contains("are anchored"),
+        "{trail}"
+    );
+    Ok(())
 }
 
 /// A thousand clients connect to the leader at once, half of them with a wrong password.

@@ -310,6 +310,8 @@ pub const ALL: &[Test] = &[
     full("locked-containers", 120, locked::containers),
     full("locked-life", 240, locked::life),
     full("locked-rotation", 180, locked::rotation),
+    full("locked-master-key", 240, locked::master_key),
+    full("locked-without-ledger", 180, locked::without_ledger),
     full("locked-out", 120, locked::locked_out),
     full("locked-storm", 180, locked::storm),
     full("locked-libraries", 180, locked::libraries),
@@ -329,6 +331,7 @@ pub const ALL: &[Test] = &[
     full("hosts-files", 120, hosts::files::are_stable),
     full("hosts-libvirt", 240, hosts::libvirt::host_dies),
     full("hosts-systemd", 240, hosts::systemd::moves),
+    full("hosts-locked", 120, hosts::systemd::locked),
     full("hosts-nomad", 120, hosts::nomad::runs),
     full("hosts-kubevirt", 120, hosts::kubevirt::is_valid),
     default("up-twice", 40, scripts::up_twice),
@@ -366,7 +369,7 @@ mod tests {
     fn tests_are_chosen_by_name() {
         let default_tier = ALL.iter().filter(|test| test.tier == Tier::Default);
         assert_eq!(choose(&[], false).unwrap().len(), default_tier.count());
-        assert_eq!(choose(&["mesh".into(), "hosts-".into()], false).unwrap().len(), 1 + 5);
+        assert_eq!(choose(&["mesh".into(), "hosts-".into()], false).unwrap().len(), 1 + 6);
         assert_eq!(choose(&[], true).unwrap().len(), ALL.len());
         assert_eq!(choose(&["serves".into()], true).unwrap()[0].name, "serves");
         assert!(choose(&["nothing".into()], false).is_err());

@@ -1,13 +1,10 @@
 //! The handshake between two nodes: Noise XX, in which each shows its [credential](crate::LinkKey).
 //!
 //! ```text
-//! initiation  → psk, e
-//! response    ← e, ee, s, es    credential, greeting
-//! conclusion  → s, se           credential, greeting
+//! initiation  → e
+//! response    ← e, ee, s, es    greeting, credentials
+//! conclusion  → s, se           greeting, credentials
 //! ```
-//!
-//! The pre-shared key is a digest of the cluster's public key, which is never sent. It authenticates nobody,
-//! but lets a node drop the initiations of strangers before it does any arithmetic on the curve.
 
 mod primitives;
 #[cfg(test)]
@@ -22,11 +19,12 @@ use base::codec::Codec;
 use snow::{Builder, HandshakeState};
 use zeroize::Zeroizing;
 
-use crate::{Cipher, Forged, Hasher, KEY_BYTES, LinkKey, Random, SIGNATURE_BYTES, TAG_BYTES};
+use crate::link_key::GENERATIONS_MAX;
+use crate::{Cipher, Forged, KEY_BYTES, KeyName, LinkKey, Random, SIGNATURE_BYTES, TAG_BYTES};
 use primitives::Primitives;
 
-const PROTOCOL: &str = "Noise_XXpsk0_25519_ChaChaPoly_SHA256";
-const PAYLOAD_BYTES: usize = SIGNATURE_BYTES + size_of::<Greeting>();
+const PROTOCOL: &str = "Noise_XX_25519_ChaChaPoly_SHA256";
+const PAYLOAD_BYTES: usize = size_of::<Greeting>() + GENERATIONS_MAX * SIGNATURE_BYTES;
 /// The response is the longest message.
 const MESSAGE_MAX_BYTES: usize = 2 * (KEY_BYTES + TAG_BYTES) + PAYLOAD_BYTES;
 
@@ -42,6 +40,8 @@ pub struct Established {
     pub receiving: Cipher,
     /// The peer's greeting.
     pub greeting: Greeting,
+    /// The master key that vouches for the peer.
+    pub voucher: KeyName,
 }
 
 /// One side of a handshake with one peer.
@@ -63,10 +63,10 @@ impl Handshake {
         (handshake, initiation)
     }
 
-    /// Checks an initiation, which takes only hashing. It may be a replay.
+    /// Reads an initiation, which proves nothing.
     ///
     /// # Errors
-    /// If it was not made for this node, peer and number by somebody who knows the cluster's public key.
+    /// If it is malformed.
     pub fn accept(
         key: &LinkKey,
         peer: NodeId,
@@ -84,7 +84,8 @@ impl Handshake {
     /// # Panics
     /// If it is not the turn of this side.
     pub fn respond(&mut self, key: &LinkKey, greeting: Greeting) -> Vec<u8> {
-        self.write(&(key.credential, greeting).to_bytes())
+        let credentials = key.generations.iter().flat_map(|it| it.credential.0);
+        self.write(&Vec::from_iter(greeting.into_iter().chain(credentials)))
     }
 
     /// Reads the response, and returns the conclusion.
@@ -124,14 +125,11 @@ impl Handshake {
         random: &mut Random,
     ) -> Handshake {
         let prologue = ((key.cluster.0, number), (initiator, responder)).to_bytes();
-        let mut gate = Hasher::default();
-        gate.update(b"coterie link gate").update(&key.authority.to_bytes());
-        let (gate, primitives) = (gate.finish().0, Primitives::new(key, random.bytes()));
+        let primitives = Primitives::new(key, random.bytes());
         let is_initiator = initiator == key.node;
         let build = || {
             let builder = Builder::with_resolver(PROTOCOL.parse()?, Box::new(primitives));
-            let builder = builder.prologue(&prologue)?.psk(0, &gate)?;
-            let builder = builder.local_private_key(&*key.secret)?;
+            let builder = builder.prologue(&prologue)?.local_private_key(&*key.secret)?;
             if is_initiator { builder.build_initiator() } else { builder.build_responder() }
         };
         let state = Box::new(build().expect("the protocol has all that it needs"));
@@ -144,21 +142,21 @@ impl Handshake {
         message[..length.expect("it is the turn of this side")].to_vec()
     }
 
-    fn read(&mut self, key: &LinkKey, message: &[u8]) -> Result<Greeting, Forged> {
+    fn read(&mut self, key: &LinkKey, message: &[u8]) -> Result<(Greeting, KeyName), Forged> {
         let mut payload = [0; PAYLOAD_BYTES];
         let length = self.state.read_message(message, &mut payload).map_err(|_| Forged)?;
-        let (credential, greeting) = Codec::from_bytes(&payload[..length]).map_err(|_| Forged)?;
+        let (greeting, credentials) = payload[..length].split_first_chunk().ok_or(Forged)?;
         let public = self.state.get_remote_static().ok_or(Forged)?;
-        key.is_vouched_for(self.peer, public, &credential).then_some(greeting).ok_or(Forged)
+        Ok((*greeting, key.voucher(self.peer, public, credentials.as_chunks().0).ok_or(Forged)?))
     }
 
     /// Snow's own transport can neither work in place nor cover a header.
-    fn split(&mut self, greeting: Greeting) -> Established {
+    fn split(&mut self, (greeting, voucher): (Greeting, KeyName)) -> Established {
         let keys = Zeroizing::new(self.state.dangerously_get_raw_split());
         let (first, second) = (Cipher::new(&keys.0), Cipher::new(&keys.1));
         let (sending, receiving) =
             if self.state.is_initiator() { (first, second) } else { (second, first) };
-        Established { sending, receiving, greeting }
+        Established { sending, receiving, greeting, voucher }
     }
 }
 

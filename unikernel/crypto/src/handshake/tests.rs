@@ -11,17 +11,19 @@ fn node(number: u16) -> NodeId {
     NodeId::new(number).unwrap()
 }
 
-fn file(authority: u8, number: u16) -> Vec<u8> {
-    let authority = SigningKey::take(&mut [authority; KEY_BYTES]);
-    LinkKey::issue(
-        (&authority, &crate::SealingKey::new([7; 32])),
-        (CLUSTER, node(number)),
-        [number as u8; KEY_BYTES],
-    )
+fn file(authorities: &[u8], number: u16) -> Vec<u8> {
+    let generation =
+        |it: &u8| (SigningKey::take(&mut [*it; KEY_BYTES]), crate::SealingKey::new([it - 2; 32]));
+    let generations = Vec::from_iter(authorities.iter().map(generation));
+    LinkKey::issue(&generations, (CLUSTER, node(number)), [number as u8; KEY_BYTES])
+}
+
+fn under(authorities: &[u8], number: u16) -> LinkKey {
+    LinkKey::take((CLUSTER, node(number)), &mut file(authorities, number)).unwrap()
 }
 
 fn key(number: u16) -> LinkKey {
-    LinkKey::take((CLUSTER, node(number)), &mut file(9, number)).unwrap()
+    under(&[9], number)
 }
 
 /// All three messages, and what both sides end with.
@@ -58,7 +60,7 @@ fn the_messages_are_those_of_noise() {
     let all = [&messages.concat()[..], &one.sending.encrypt(1, b"", &mut [])].concat();
     assert_eq!(
         crate::Digest::of(&all).to_string(),
-        "57a5df0e224bf5159dc32ee7a84b791ef4b56f7f023ca7826a7bdcd0a6e8b672"
+        "9004d427650663b5f5fac0451992be23568e1ec6f7d4b33cbb003ac12ed4e15d"
     );
 }
 
@@ -67,19 +69,57 @@ fn a_member_cannot_pass_for_another() {
     let impostor = LinkKey { node: node(3), ..key(1) };
     assert!(shake(&impostor, &key(2)).is_err());
     assert!(shake(&key(2), &impostor).is_err());
-    let thief = LinkKey { credential: key(3).credential, public: key(3).public, ..impostor };
+    let thief = LinkKey { generations: key(3).generations, public: key(3).public, ..impostor };
     assert!(shake(&thief, &key(2)).is_err());
     assert!(shake(&key(2), &thief).is_err());
 }
 
 #[test]
-fn an_initiation_is_for_one_cluster_pair_and_number() {
+fn a_handshake_is_for_one_pair_and_number() {
     let random = &mut Random::predictable(1);
-    let (_, initiation) = Handshake::initiate(&key(1), node(2), 5, random);
-    let other = LinkKey::take((CLUSTER, node(2)), &mut file(8, 2)).unwrap();
-    for (key, from, number) in [(other, 1, 5), (key(3), 1, 5), (key(2), 3, 5), (key(2), 1, 6)] {
-        assert!(Handshake::accept(&key, node(from), number, &initiation, random).is_err());
+    for (own, from, number) in [(3, 1, 5), (2, 3, 5), (2, 1, 6)] {
+        let (mut initiator, initiation) = Handshake::initiate(&key(1), node(2), 5, random);
+        let responder = Handshake::accept(&key(own), node(from), number, &initiation, random);
+        let response = responder.unwrap().respond(&key(own), [2; 8]);
+        assert!(initiator.conclude(&key(1), [1; 8], &response).is_err());
     }
+}
+
+#[test]
+fn nodes_need_a_master_key_in_common_and_use_the_newest() {
+    let stages = [&[8][..], &[8, 9], &[9]];
+    for (one, two) in stages.into_iter().flat_map(|one| stages.map(|two| (one, two))) {
+        let common = one.iter().rfind(|it| two.contains(it));
+        let (one, two) = (under(one, 1), under(two, 2));
+        let vouchers = shake(&one, &two).ok().map(|(_, sides)| sides.map(|it| it.voucher));
+        assert_eq!(vouchers, common.map(|it| [under(&[*it], 1).sealing.name(); 2]));
+        assert_eq!(two.unstamp(b"a", &one.stamp(b"a", b"text")).is_ok(), common.is_some());
+        assert_eq!(one.overlaps(&two), common.is_some());
+    }
+}
+
+#[test]
+fn a_stamp_covers_its_message_and_context() {
+    let (key, stamped) = (key(2), key(1).stamp(b"a", b"text"));
+    assert_eq!([b"a", b"b"].map(|it| key.unstamp(it, &stamped)), [Ok(&b"text"[..]), Err(Forged)]);
+    for bit in 0..8 * stamped.len() {
+        let mut changed = stamped.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        assert!(
+            key.unstamp(b"a", &changed)
+                .and(Ok(()))
+                .or(key.unstamp(b"a", &stamped[..bit / 8]).and(Ok(())))
+                .is_err()
+        );
+    }
+}
+
+#[test]
+fn only_the_key_that_has_wrapped_a_later_one_gets_it() {
+    let (later, first) = (under(&[9, 8], 1), key(1));
+    let wrapped = first.wrap(&later, [0; KEY_BYTES]);
+    assert_eq!(first.unwrap(&wrapped).unwrap().sealing.name(), later.sealing.name());
+    assert!(LinkKey { secret: [5; KEY_BYTES].into(), ..first }.unwrap(&wrapped).is_none());
 }
 
 #[test]
@@ -99,9 +139,6 @@ fn a_damaged_message_does_not_spoil_a_handshake() {
         Vec::from_iter(flipped.chain(resized))
     };
     let (mut initiator, initiation) = Handshake::initiate(&one, node(2), 5, random);
-    for it in damaged(&initiation) {
-        assert!(Handshake::accept(&two, node(1), 5, &it, random).is_err());
-    }
     let mut responder = Handshake::accept(&two, node(1), 5, &initiation, random).unwrap();
     let response = responder.respond(&two, [2; 8]);
     for it in damaged(&response) {
@@ -116,8 +153,8 @@ fn a_damaged_message_does_not_spoil_a_handshake() {
 
 #[test]
 fn a_file_is_checked_and_cleared() {
-    let (good, own) = (file(9, 1), (CLUSTER, node(1)));
-    assert_eq!(good.len(), LinkKey::FILE_BYTES);
+    let (good, own) = (file(&[8, 9], 1), (CLUSTER, node(1)));
+    assert_eq!(good.len(), LinkKey::FILE_MAX_BYTES);
     let take = |own, mut file: Vec<u8>| {
         let error = LinkKey::take(own, &mut file).err();
         assert!(file.iter().all(|byte| *byte == 0));
@@ -127,7 +164,9 @@ fn a_file_is_checked_and_cleared() {
     for other in [(CLUSTER, node(2)), (ClusterId(8), node(1))] {
         assert_eq!(take(other, good.clone()), Some(LinkKeyError::NotOurs));
     }
-    for file in [vec![], good[1..].to_vec(), [&good[..], &[0]].concat()] {
+    for file in
+        [vec![], file(&[], 1), file(&[7, 8, 9], 1), good[1..].to_vec(), [&good[..], &[0]].concat()]
+    {
         assert_eq!(take(own, file), Some(LinkKeyError::Malformed));
     }
     for at in 0..good.len() {

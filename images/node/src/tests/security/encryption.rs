@@ -83,9 +83,9 @@ fn a_certificate_counts_while_a_user_lists_it() {
 fn all_connections_can_use_tls_at_once() {
     let mut world = locked();
     world.add_shop();
-    let connections = world.connect_many(RESP_PORT, 1_000);
+    let connections = world.connect_many(RESP_PORT, 1_024);
     let replies = world.send_all(&connections, &format!("AUTH {PASSWORD}\r\nEXISTS shop:a\r\n"));
-    assert_eq!(replies.iter().filter(|it| *it == "+OK\r\n:0\r\n").count(), 1_000);
+    assert_eq!(replies.iter().filter(|it| *it == "+OK\r\n:0\r\n").count(), 1_024);
     let value = "v".repeat(100_000);
     let request =
         format!("*3\r\n$3\r\nSET\r\n$6\r\nshop:a\r\n$100000\r\n{value}\r\nGET shop:a\r\n");

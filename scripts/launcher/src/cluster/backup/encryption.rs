@@ -12,6 +12,7 @@ use crypto::Random;
 use super::files::{self, Watched};
 use crate::cluster::state::Description;
 use crate::cluster::{keys, master_key, trust};
+use crate::script;
 
 /// The options `--encrypt` and `--key`.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +44,13 @@ impl Protection {
                 "that is not the master key of this cluster"
             );
         }
+        let (security, sealing) = (state.security(), key.sealing());
+        ensure!(
+            security.stale_count(&sealing) == 0
+                && security.authorities.sealer(&sealing).name() == sealing.name(),
+            "the master key is being replaced; first finish that with '{}'",
+            script::on_this_cluster("key rotate")
+        );
         Ok(Some(key))
     }
 }
@@ -71,6 +79,8 @@ pub(super) fn unseal(
         return Ok((file, None));
     }
     let keys = given.map_or_else(master_key::known, |path| Ok(vec![master_key::read(path)?]))?;
+    let keys =
+        Vec::from_iter(keys.iter().cloned().chain(keys.iter().filter_map(MasterKey::previous)));
     let mut plain = files::scratch_in_state()?;
     files::announce("decrypting the backup");
     let key = match backup::unseal(&keys, BufReader::new(Watched(file)), BufWriter::new(&plain)) {

@@ -16,7 +16,7 @@ use crate::cluster::launch::{Progress, READY_TIMEOUT};
 use crate::cluster::remote::disk::RemoteDisk;
 use crate::cluster::remote::machine::{self, Machine};
 use crate::cluster::state::Description;
-use crate::cluster::{client, console, status, trust};
+use crate::cluster::{api, client, console, containers, status, trust};
 use crate::{clock, interrupt, script};
 
 const NOT_EMPTY: &str = "a backup is only restored into an empty cluster, and this one has";
@@ -31,6 +31,13 @@ pub(super) fn fill(
     let machines =
         machines.collect::<anyhow::Result<Vec<_>>>().context("all nodes must be running")?;
     check_room(description, backup, &machines)?;
+    let first = description.node_numbers().next().context("there are no nodes")?;
+    // Nodes keep later keys on their disks, and would go back to different ones.
+    ensure!(
+        client::page(description.http(first), "/v1/security")
+            .map_or(true, |it| it["is_master_key_replaced"] != true),
+        "the master key of this cluster was replaced; restore into a new one"
+    );
     let anchors = authorities(description, backup, key)?;
     if !machines.iter().any(|machine| machine.is_seized) {
         let state = collecting::committed_state(description)?.2.state;
@@ -39,7 +46,6 @@ pub(super) fn fill(
             begin_ledger(description, &last.end)?;
         }
     }
-    let first = description.node_numbers().next().context("there are no nodes")?;
     let is_locked = client::page(description.http(first), "/v1/console")?["is_locked"] == true;
     if is_locked {
         backup.lock(clock::since_1970().as_millis() as u64)?;
@@ -54,11 +60,7 @@ pub(super) fn fill(
     restart(description)?;
     if is_locked {
         // The backup may be older than users.
-        super::super::containers::document(super::super::api::ask(
-            description,
-            "/v1/security/lock",
-            Some(""),
-        )?)?;
+        containers::document(api::ask(description, "/v1/security/lock", Some(""))?)?;
     }
     comparing::compare(description, backup, index)
         .context("the cluster runs, but is not verified")?;

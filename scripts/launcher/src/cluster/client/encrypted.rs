@@ -42,15 +42,9 @@ impl<S: Read + Write> Encrypted<S> {
 
     /// Handles what has arrived, until there is data to read.
     fn digest(&mut self) -> io::Result<()> {
-        loop {
-            let taken = self.session.receive(&self.input);
-            self.input.drain(..taken);
-            if self.session.can_advance() {
-                self.session.advance().map_err(io::Error::other)?;
-            } else if taken == 0 {
-                return self.flush();
-            }
-        }
+        let taken = self.session.feed(&self.input).map_err(io::Error::other)?;
+        self.input.drain(..taken);
+        self.flush()
     }
 
     /// Waits for more bytes. Returns `false` at the end.

@@ -105,7 +105,7 @@ pub fn in_use() -> Option<String> {
 pub fn set_in_use(name: Option<&str>) -> anyhow::Result<()> {
     let path = folder()?.join(IN_USE);
     let Some(name) = name else {
-        remove_if_present(&path)?;
+        file::remove_if_present(&path)?;
         return Ok(writeln!(stdout(), "commands now use the clusters on this computer")?);
     };
     load(name)?;
@@ -125,24 +125,15 @@ pub fn remove(name: &str) -> anyhow::Result<()> {
         command("list")
     );
     if is_in_use {
-        remove_if_present(&folder()?.join(IN_USE))?;
+        file::remove_if_present(&folder()?.join(IN_USE))?;
     }
     if let Some(key) =
         find(name).ok().flatten().and_then(|it| master_key::MasterKey::parse(&it.key?))
     {
         eprintln!("the cluster's master key is kept as {}", master_key::keep(&key)?.display());
     }
-    remove_if_present(&path(name)?)?;
+    file::remove_if_present(&path(name)?)?;
     Ok(writeln!(stdout(), "removed context '{name}'; its cluster is unchanged")?)
-}
-
-fn remove_if_present(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).context(format!("{}", path.display()))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// `context list`. Tokens are not shown.

@@ -201,10 +201,12 @@ impl Remote {
         &self.access
     }
 
-    /// Stores the certificates of its authority in its context.
-    pub(super) fn save_anchors(&self, pem: String) -> anyhow::Result<()> {
+    /// Changes its context, if it has one.
+    pub(super) fn update_context(&self, change: impl FnOnce(&mut Access)) -> anyhow::Result<()> {
         let Some(name) = &self.context else { return Ok(()) };
-        contexts::save(name, &Access { ca: Some(pem), ..contexts::load(name)? })
+        let mut access = contexts::load(name)?;
+        change(&mut access);
+        contexts::save(name, &access)
     }
 
     fn addresses(&self) -> MutexGuard<'_, Addresses> {

@@ -38,6 +38,9 @@ pub fn moves(world: &mut World) -> Result<()> {
         |path: &str| a.run(&format!("curl -s --noproxy '*' -m 10 http://198.51.100.11{path}"));
     ensure!(page("/v1/raft/status")?.contains("needs the cluster's token"), "--http token is lost");
     ensure!(a.report(1, "/v1/console")?["nodes"][0]["url"] == "http://198.51.100.11");
+    for address in ["198.51.100.11", "10.77.0.1"] {
+        ensure!(with_tls(a, address, "/readyz")?.contains("healthy"));
+    }
     has_no_loop(a)?;
     has_shell(&export, a)?;
     a.wait_until_all_are_ready()?;
@@ -68,6 +71,29 @@ pub fn moves(world: &mut World) -> Result<()> {
     let left = c.run("ls -R /etc/systemd/system /sys/class/net")?;
     ensure!(!left.contains("coterie-"), "units are left: {left}");
     Ok(())
+}
+
+/// `export --secure` writes a cluster that is locked when it first boots.
+pub fn locked(world: &mut World) -> Result<()> {
+    rig::require_hosts(&["systemd-analyze", "systemctl"])?;
+    let export = Export::new(world, "systemd")?;
+    export.run(&["--secure", "--nodes", "1", "--host", "a=192.0.2.1", "--accel", "tcg"])?;
+    let host = export.boot('a')?;
+    host.install()?;
+    let _unit = Unit::start(&export, &host, 1)?;
+    host.wait_until_all_are_ready()?;
+    let refusal = host.redis("10.77.0.1", &["set", "a", "b"]).err().context("it is open")?;
+    ensure!(refusal.to_string().contains("connect with TLS"), "{refusal}");
+    ensure!(with_tls(&host, "10.77.0.1", "/v1/kv/a")?.contains("token"));
+    Ok(())
+}
+
+/// Gets a page from node 1, whose certificate must be valid for the address.
+fn with_tls(host: &Host, address: &str, path: &str) -> Result<String> {
+    host.script("sh 1 'security ca' > /run/ca.pem")?;
+    host.run(&format!(
+        "curl -sS --noproxy '*' -m 10 --cacert /run/ca.pem https://{address}:80{path}"
+    ))
 }
 
 fn move_cluster(export: &Export) -> Result<()> {

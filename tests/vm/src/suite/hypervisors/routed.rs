@@ -295,7 +295,7 @@ pub fn locked(world: &mut World) -> Result<()> {
     old.run(&["down"])?;
     let key = old.folder().join("keys/master").to_string_lossy().into_owned();
 
-    let site = found_with(world, &["--key", &key])?;
+    let mut site = found_with(world, &["--key", &key])?;
     let refusal = connect(&site, 1)
         .and_then(|mut it| resp::set(&mut it, "a", "b"))
         .err()
@@ -322,5 +322,29 @@ pub fn locked(world: &mut World) -> Result<()> {
         .args("-fsS --noproxy * --cacert ca.pem --cert cert.pem --key key.pem".split(' '));
     curl.arg(format!("https://{}:80/v1/kv/shop:a", site.address(2)));
     ensure!(site.on_laptop(|| program::run(&mut curl))? == "1", "the user does not get its key");
-    Ok(())
+    replace_master_key(&mut site, &key)?;
+    site.expect(
+        &["restore", &file, "--key", &site.path("export/keys/master")],
+        false,
+        "restore into a new one",
+    )
+    .map(drop)
+}
+
+/// The user data keeps the old keys, so the nodes must have the new ones on their disks.
+fn replace_master_key(site: &mut Site, key: &str) -> Result<()> {
+    site.expect(&["key", "rotate"], false, "--key")?;
+    for step in ["rotate", "retire"] {
+        site.expect(&["key", step, "--key", key], true, "the master key")?;
+        fs::write(site.path("ca.pem"), site.expect(&["ca"], true, "CERTIFICATE")?)?;
+    }
+    NODES.into_iter().try_for_each(|node| start(site, node))?;
+    site.await_health(&NODES)?;
+    let (more, old) = (site.path("more"), site.path("export/keys/master"));
+    let words = ["export", "cloud", &more, "--node", "node4.test", "--image", IMAGE, "--key"];
+    site.expect(&[&words[..], &[&old]].concat(), false, "the cluster has the master key")?;
+    site.expect(&[&words[..], &[key]].concat(), true, "node-4")?;
+    site.install(4, "more", 4)?;
+    start(site, 4)?;
+    site.await_health(&[1, 2, 3, 4]).map(drop)
 }

@@ -88,7 +88,20 @@ pub fn callers(world: &mut World) -> Result<()> {
         ensure!(reply.status == status, "the container {name} gets {reply}");
     }
     on_a_port(&cluster, folder, instance.port)?;
-    instances(world, &cluster)
+    instances(world, &cluster)?;
+    renewal(&cluster, folder)
+}
+
+/// `identity --watch` follows a new authority.
+fn renewal(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let output = folder.join("web").to_string_lossy().into_owned();
+    let words = ["identity", "web", "--output", &output, "--watch", "--every", "1"];
+    let _watcher = Program(cluster.command(&words).spawn()?);
+    ["rotate", "retire"].into_iter().try_for_each(|step| cluster.run(&["ca", step]).map(drop))?;
+    wait::until("the identity is renewed", 2 * ELECTION_WITHIN, || {
+        Ok(ask(folder, cluster.mesh_port(1), "orders", "--cert web/identity.pem")?
+            .contains("|200|"))
+    })
 }
 
 /// The rules and the termination of a TCP service.

@@ -25,8 +25,14 @@ const DOUBLINGS_MAX: u32 = 6;
 const PRESS_AFTER: Duration = Duration::from_millis(100);
 /// Frames wait for a session during so many repeats. Later ones are lost, as if the peer were off.
 const PATIENT_REPEATS: u32 = 4;
-/// A handshake starts anew after this time, because the peer may have forgotten its part.
+/// A conclusion is given up after this time, because the peer may have forgotten its part. So is the hope
+/// that the peer has a session.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
+/// An initiation is replaced after this time. The response of a busy peer must not come too late, or it would
+/// be busier still.
+const INITIATION_MAX: Duration = Duration::from_secs(10);
+/// A session under a retired master key ends this long after its replacement has begun.
+const CHANGEOVER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Channel {
@@ -40,6 +46,14 @@ pub(super) struct Channel {
     /// The number of an initiation of the peer that has crossed one of this node.
     overruled: Option<u32>,
     silence: Silence,
+    changeover: Option<Changeover>,
+}
+
+/// The next step for the sessions under a retired master key.
+#[derive(Clone, Copy, Debug)]
+enum Changeover {
+    Replace(Instant),
+    End(Instant),
 }
 
 #[derive(Debug)]
@@ -48,10 +62,33 @@ struct Initiating {
     /// While it waits for the response.
     handshake: Option<Handshake>,
     /// The initiation or the conclusion.
-    message: (Purpose, Vec<u8>),
+    message: Vec<u8>,
     began: Instant,
     sent: Instant,
     repeats: u32,
+    /// A session that the peer may have, and until when it is asked to ignore the initiation if it does.
+    unless: Option<(u32, Instant)>,
+}
+
+impl Initiating {
+    fn new(
+        number: u32,
+        handshake: Option<Handshake>,
+        message: Vec<u8>,
+        now: Instant,
+    ) -> Initiating {
+        Initiating { number, handshake, message, began: now, sent: now, repeats: 0, unless: None }
+    }
+
+    fn send(&mut self, peer: NodeId, own: &mut Own, now: Instant) {
+        self.sent = now;
+        if self.handshake.is_none() {
+            return own.send(peer, Purpose::Conclusion, self.number, &self.message);
+        }
+        let unless = self.unless.filter(|(_, until)| now < *until).map_or(self.number, |it| it.0);
+        let message = [&self.message[..], &unless.to_le_bytes()].concat();
+        own.send(peer, Purpose::Initiation, self.number, &message);
+    }
 }
 
 #[derive(Debug)]
@@ -81,9 +118,9 @@ pub(super) enum Received {
 
 impl Channel {
     pub(super) fn new(peer: NodeId) -> Channel {
-        let (sessions, current, initiating, responding, overruled) = Default::default();
+        let (sessions, current, initiating, responding, overruled, changeover) = Default::default();
         let silence = Silence::Nothing;
-        Channel { peer, sessions, current, initiating, responding, overruled, silence }
+        Channel { peer, sessions, current, initiating, responding, overruled, silence, changeover }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -98,44 +135,82 @@ impl Channel {
     /// Begins a handshake, unless there is a session or one is under way.
     pub(super) fn connect(&mut self, own: &mut Own, now: Instant) {
         if !self.is_open() && self.initiating.is_none() {
-            self.initiate(0, own, now);
+            self.initiate(None, own, now);
         }
     }
 
     /// The peer is of no interest any more.
     pub(super) fn give_up(&mut self) {
-        self.initiating = None;
+        (self.initiating, self.overruled) = (None, None);
+        if let Some(Changeover::Replace(at)) = self.changeover {
+            self.changeover = Some(Changeover::End(at));
+        }
     }
 
-    fn initiate(&mut self, repeats: u32, own: &mut Own, now: Instant) {
+    /// `doubted` is a session that the peer may have lost.
+    fn initiate(&mut self, doubted: Option<u32>, own: &mut Own, now: Instant) {
         let number = own.random.number() as u32;
         let (handshake, message) =
             Handshake::initiate(&own.key, self.peer, number, &mut own.random);
-        own.send(self.peer, Purpose::Initiation, number, &message);
-        let (handshake, message) = (Some(handshake), (Purpose::Initiation, message));
-        self.initiating =
-            Some(Initiating { number, handshake, message, began: now, sent: now, repeats });
+        let unless = doubted.map(|it| (it, now + HANDSHAKE_MAX));
+        let repeats = self.initiating.as_ref().map_or(0, |it| it.repeats);
+        let new = Initiating {
+            repeats,
+            unless,
+            ..Initiating::new(number, Some(handshake), message, now)
+        };
+        self.initiating.insert(new).send(self.peer, own, now);
     }
 
     fn repeat(&mut self, own: &mut Own, now: Instant) {
         let Some(it) = &mut self.initiating else { return };
-        (it.sent, it.repeats) = (now, DOUBLINGS_MAX.min(it.repeats + 1));
-        if now.since(it.began) < HANDSHAKE_MAX {
-            return own.send(self.peer, it.message.0, it.number, &it.message.1);
+        it.repeats = DOUBLINGS_MAX.min(it.repeats + 1);
+        let is_hopeful = it.handshake.as_ref().is_some_and(|it| !it.is_spoilt());
+        match now.since(it.began) < if is_hopeful { INITIATION_MAX } else { HANDSHAKE_MAX } {
+            true => it.send(self.peer, own, now),
+            false => self.initiate(None, own, now),
         }
-        let repeats = it.repeats;
-        self.initiate(repeats, own, now);
     }
 
     /// An initiation beside a session is only repeated with traffic, so a peer that is off costs no timer.
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+    fn repeat_at(&self) -> Option<Instant> {
         let it = self.initiating.as_ref().filter(|it| !self.is_open() || it.handshake.is_none())?;
         Some(it.sent + REPEAT_AFTER.times(1 << it.repeats))
     }
 
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let step = self.changeover.map(|(Changeover::Replace(at) | Changeover::End(at))| at);
+        Instant::earliest([self.repeat_at(), step])
+    }
+
     pub(super) fn handle_timeout(&mut self, own: &mut Own, now: Instant) {
-        if self.poll_timeout().is_some_and(|due| due <= now) {
+        match self.changeover {
+            Some(Changeover::Replace(at)) if at <= now => {
+                self.changeover = Some(Changeover::End(now + CHANGEOVER));
+                let retired = self.sessions.iter_mut().filter(|it| !own.key.is_under(it.voucher));
+                retired.for_each(|it| it.replace_at = now);
+                if self.initiating.is_none()
+                    && self.session(self.current).is_none_or(|it| it.is_old(now))
+                {
+                    self.initiate(None, own, now);
+                }
+            }
+            Some(Changeover::End(at)) if at <= now => {
+                self.changeover = None;
+                self.keep_sessions(|it| own.key.is_under(it.voucher));
+            }
+            _ => {}
+        }
+        if self.repeat_at().is_some_and(|due| due <= now) {
             self.repeat(own, now);
+        }
+    }
+
+    /// This node has another key. From `due` on, it replaces the sessions that this does not vouch for.
+    pub(super) fn change_key(&mut self, own: &Own, due: Instant) {
+        (self.initiating, self.responding, self.overruled) = (None, None, None);
+        if self.sessions.iter().any(|it| !own.key.is_under(it.voucher)) {
+            self.changeover = Some(Changeover::Replace(due));
         }
     }
 
@@ -151,12 +226,12 @@ impl Channel {
         };
         let is_lost =
             matches!(self.silence, Silence::QuestionsSince(at) if now.since(at) > SILENCE_MAX);
-        let is_fine = !is_lost && self.session(self.current).is_some_and(|it| !it.is_old(now));
+        let young = self.session(self.current).filter(|it| !it.is_old(now)).map(|it| it.number);
         match &self.initiating {
-            _ if is_fine => return false,
+            _ if !is_lost && young.is_some() => return false,
             Some(it) if now.since(it.sent) < PRESS_AFTER => return false,
             Some(_) => self.repeat(own, now),
-            None => self.initiate(0, own, now),
+            None => self.initiate(young, own, now),
         }
         true
     }
@@ -202,9 +277,9 @@ impl Channel {
                 }
                 Ok(Received::Sealed)
             }
-            Purpose::Initiation => self.take_initiation(number, frame.body, own, now),
-            Purpose::Response => self.take_response(number, frame.body, own, now),
-            Purpose::Conclusion => self.take_conclusion(number, frame.body, own, now),
+            Purpose::Initiation => self.take_initiation(number, own.message_of(frame)?, own, now),
+            Purpose::Response => self.take_response(number, own.message_of(frame)?, own, now),
+            Purpose::Conclusion => self.take_conclusion(number, own.message_of(frame)?, own, now),
         }
     }
 
@@ -233,14 +308,13 @@ impl Channel {
         own: &mut Own,
         now: Instant,
     ) -> Result<Received, FrameError> {
-        let mut handshake =
-            Handshake::accept(&own.key, self.peer, number, message, &mut own.random)
-                .map_err(|_| FrameError::Forged)?;
+        let (message, unless) = message.split_last_chunk().ok_or(FrameError::Truncated)?;
         if let Some(it) = self.responding.as_ref().filter(|it| it.number == number) {
             own.send(self.peer, Purpose::Response, number, &it.response);
             return Ok(Received::Hearsay);
         }
-        if self.session(Some(number)).is_some() {
+        if self.sessions.iter().any(|it| [number, u32::from_le_bytes(*unless)].contains(&it.number))
+        {
             return Ok(Received::Hearsay);
         }
         if let Some(it) = self.initiating.as_mut().filter(|it| it.handshake.is_some()) {
@@ -248,11 +322,16 @@ impl Channel {
             (it.sent, it.repeats) = (now, 0);
             if own.id < self.peer {
                 self.overruled = Some(number);
-                own.send(self.peer, it.message.0, it.number, &it.message.1);
+                it.send(self.peer, own, now);
+            } else {
+                it.unless.get_or_insert((number, now + HANDSHAKE_MAX)).0 = number;
             }
         }
         if self.overruled != Some(number) {
             own.spend(now)?;
+            let mut handshake =
+                Handshake::accept(&own.key, self.peer, number, message, &mut own.random)
+                    .map_err(|_| FrameError::Forged)?;
             let response = handshake.respond(&own.key, own.life.to_bytes());
             own.send(self.peer, Purpose::Response, number, &response);
             self.responding = Some(Responding { number, handshake, response });
@@ -279,17 +358,10 @@ impl Channel {
         own.spend(now)?;
         let concluded = handshake.conclude(&own.key, own.life.to_bytes(), message);
         let (keys, conclusion) = concluded.map_err(|_| FrameError::Forged)?;
-        own.send(self.peer, Purpose::Conclusion, number, &conclusion);
         self.add(Session::new(number, keys, message, now));
-        let message = (Purpose::Conclusion, conclusion);
-        self.initiating = Some(Initiating {
-            number,
-            handshake: None,
-            message,
-            began: now,
-            sent: now,
-            repeats: 0,
-        });
+        self.initiating
+            .insert(Initiating::new(number, None, conclusion, now))
+            .send(self.peer, own, now);
         Ok(Received::Proof)
     }
 
@@ -341,7 +413,7 @@ impl Channel {
 
     /// Stops using what another copy of this machine may have used.
     pub(super) fn renew(&mut self, own: &mut Own, now: Instant) {
-        (self.initiating, self.responding) = (None, None);
+        (self.initiating, self.responding, self.overruled) = (None, None, None);
         self.keep_sessions(|it| it.skip(own.random.number() as u64, now));
     }
 }

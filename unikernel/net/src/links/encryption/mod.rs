@@ -11,7 +11,7 @@ mod session;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
-use base::{Instant, LiteMap, NodeId, limits};
+use base::{Duration, Instant, LiteMap, NodeId, limits};
 use crypto::{LinkKey, Random};
 use pool::{Frame, Pool};
 use wire::sealed::{self, PREFIX_BYTES, Parts, TRAILER_BYTES};
@@ -22,6 +22,8 @@ use channel::{Channel, Received};
 use own::Own;
 
 const CHANNELS_MAX: usize = limits::CLUSTER_NODES_MAX + limits::LINK_GUESTS_MAX;
+/// After a change of the key, the handshakes with different peers begin this far apart.
+const CHANGEOVERS_EVERY: Duration = Duration::from_millis(15);
 
 /// What a node needs to encrypt its links.
 #[derive(Debug)]
@@ -126,6 +128,22 @@ impl Links {
             if self.peers.contains_key(id) {
                 channel.connect(own, now);
             }
+        }
+        self.follow_channels();
+    }
+
+    /// The key of this node, if it has one.
+    pub fn key(&self) -> Option<&LinkKey> {
+        self.encryption.as_ref().map(|it| &it.own.key)
+    }
+
+    /// Replaces that key. Within two seconds, no session is left that only a retired master key vouches for.
+    pub fn set_key(&mut self, key: LinkKey, now: Instant) {
+        let Some(Encryption { own, channels, .. }) = self.encryption.as_deref_mut() else { return };
+        own.key = key;
+        for (rank, (id, channel)) in (1..).zip(channels.iter_mut()) {
+            channel.change_key(own, now + CHANGEOVERS_EVERY.times(rank));
+            if self.peers.contains_key(id) { channel.connect(own, now) } else { channel.give_up() }
         }
         self.follow_channels();
     }

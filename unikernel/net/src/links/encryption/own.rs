@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::{ClusterId, Duration, Instant, NodeId};
 use crypto::{LinkKey, Random};
 use wire::FrameError;
-use wire::sealed::{PREFIX_BYTES, Purpose};
+use wire::sealed::{PREFIX_BYTES, Parts, Purpose};
 
 use super::CHANNELS_MAX;
 use crate::links::Life;
@@ -36,7 +36,16 @@ impl Own {
 
     /// Queues a message of a handshake.
     pub(super) fn send(&mut self, to: NodeId, purpose: Purpose, number: u32, message: &[u8]) {
-        self.queue(to, [&self.prefix(to, purpose), message, &number.to_le_bytes()].concat());
+        let (prefix, number) = (self.prefix(to, purpose), number.to_le_bytes());
+        let stamped = self.key.stamp(&[&prefix[..], &number].concat(), message);
+        self.queue(to, [&prefix[..], &stamped, &number].concat());
+    }
+
+    /// The message in such a frame, unless a stranger has made or changed it.
+    #[inline(never)]
+    pub(super) fn message_of<'a>(&self, frame: Parts<'a>) -> Result<&'a [u8], FrameError> {
+        let context = [&frame.prefix[..], &frame.number.to_le_bytes()].concat();
+        self.key.unstamp(&context, frame.body).map_err(|_| FrameError::Forged)
     }
 
     /// Queues a frame. If there are too many, it is lost.

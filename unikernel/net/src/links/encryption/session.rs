@@ -1,7 +1,7 @@
 //! The keys that one handshake has made, and the counters that keep frames from being replayed.
 
 use base::{Duration, Instant};
-use crypto::{Cipher, Established, TAG_BYTES};
+use crypto::{Cipher, Established, KeyName, TAG_BYTES};
 use wire::FrameError;
 use wire::sealed::{NUMBER_BYTES, PREFIX_BYTES, Parts, TRAILER_BYTES};
 
@@ -23,6 +23,8 @@ pub(super) struct Session {
     pub(super) number: u32,
     /// The start of the peer that has the other end.
     pub(super) life: Life,
+    /// The master key by which the peer has proved its number.
+    pub(super) voucher: KeyName,
     /// Whether the peer is known to have the keys.
     pub(super) is_confirmed: bool,
     /// The end of the message that has made it.
@@ -32,13 +34,13 @@ pub(super) struct Session {
     /// The nonce of the next frame.
     counter: u64,
     window: Window,
-    replace_at: Instant,
+    pub(super) replace_at: Instant,
 }
 
 impl Session {
     /// `message` is the response or conclusion that was received.
     pub(super) fn new(number: u32, keys: Established, message: &[u8], now: Instant) -> Session {
-        let Established { sending, receiving, greeting } = keys;
+        let Established { sending, receiving, greeting, voucher } = keys;
         let (life, window) = (Life::from_bytes(greeting), Window::default());
         let replace_at = now + LIFETIME + spread(number);
         let proof = message.last_chunk().copied().unwrap_or_default();
@@ -46,6 +48,7 @@ impl Session {
             proof,
             number,
             life,
+            voucher,
             is_confirmed: false,
             sending,
             receiving,

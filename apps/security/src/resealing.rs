@@ -1,0 +1,73 @@
+//! Moves secrets and the keys of certificates to a new master key, a few at a time.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use base::codec::record;
+use crypto::{KeyName, Random, SealingKey};
+
+use crate::{OwnCertificate, Secret, State};
+
+/// An entry of the log has at most this many, so that making it delays no heartbeat.
+const BATCH_MAX: usize = 8;
+
+/// A value that was sealed again. It changes nothing if the value has been replaced meanwhile.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Resealed {
+    old_tag: [u8; crypto::TAG_BYTES],
+    new: Vec<u8>,
+}
+
+record!(Resealed { old_tag, new });
+
+impl State {
+    /// The name of the secret, or else `None` for a certificate, and what a generation of `key` has sealed
+    /// that is not in use.
+    fn stale<'a>(
+        &'a self,
+        key: &'a SealingKey,
+    ) -> impl Iterator<Item = (Option<&'a str>, &'a [u8])> {
+        let used = self.authorities.sealer(key).name();
+        let is_stale = move |name| name != used && key.generations().any(|it| it.name() == name);
+        let secrets = self.secrets.iter().map(|it| (Some(&it.name[..]), &it.sealed[..]));
+        let certificates = self.certificates.iter().map(|it| (None, &it.sealed_key[..]));
+        secrets
+            .chain(certificates)
+            .filter(move |(_, it)| KeyName::of_sealed(it).is_some_and(is_stale))
+    }
+
+    /// The number of secrets and certificates that have yet to be sealed again.
+    pub fn stale_count(&self, key: &SealingKey) -> usize {
+        self.stale(key).count()
+    }
+
+    /// Whether a node that has `key` would lose nothing by taking `other` instead.
+    pub fn can_change(&self, key: &SealingKey, other: &SealingKey) -> bool {
+        let mut origins =
+            [Some(self.authorities.current), self.authorities.previous].into_iter().flatten();
+        let keeps = |name| other.generations().any(|it| Some(it.name()) == name);
+        origins.all(|it| key.named(it.key).name() == other.named(it.key).name())
+            && self.stale(key).all(|(_, it)| keeps(KeyName::of_sealed(it)))
+    }
+
+    /// Seals the next few of them.
+    pub fn reseal(&self, key: &SealingKey, random: &mut Random) -> Vec<Resealed> {
+        let reseal = |(name, sealed): (Option<&str>, &[u8])| {
+            let label = name.map_or(String::from(OwnCertificate::LABEL), Secret::label);
+            let text = key.open(&label, sealed).ok()?;
+            let new = self.authorities.sealer(key).seal(&label, &text, random.bytes());
+            Some(Resealed { old_tag: *sealed.last_chunk()?, new })
+        };
+        self.stale(key).filter_map(reseal).take(BATCH_MAX).collect()
+    }
+
+    pub(crate) fn take_resealed(&mut self, Resealed { old_tag, new }: &Resealed) {
+        let is_old = |sealed: &[u8]| sealed.len() == new.len() && sealed.ends_with(old_tag);
+        if let Some(it) = self.secrets.iter_mut().find(|it| is_old(&it.sealed)) {
+            Arc::make_mut(it).sealed.clone_from(new);
+        } else if let Some(it) = self.certificates.iter_mut().find(|it| is_old(&it.sealed_key)) {
+            Arc::make_mut(it).sealed_key.clone_from(new);
+        }
+    }
+}
