@@ -89,7 +89,7 @@ impl Joining {
         let asked = asked.join(", ");
         format!(
             "no answer from node {asked}; check that it is running and a member of this cluster, \
-             and that both nodes have link keys, or neither"
+             and that both nodes have link keys from the same master key, or none"
         )
     }
 

@@ -291,6 +291,9 @@ pub fn master_key(world: &mut World) -> Result<()> {
         let counts = cluster.shell(1, "net")?;
         Ok(counts.lines().any(|it| it.starts_with("forged") && !it.trim_end().ends_with(" 0")))
     })?;
+    wait::until("it says why", ELECTION_WITHIN, || {
+        Ok(cluster.shell(4, "raft status")?.contains("another master key"))
+    })?;
     start.0.kill().and_then(|()| start.0.wait())?;
     cluster.control_each("kill", &[1, 2, 3, 4])?;
     fs::write(&link, new_link)?;

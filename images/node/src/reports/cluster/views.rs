@@ -32,7 +32,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("membership", members.standing(raft).name())
         .with("health", health.state.name())
         .with("health_reason", health.reason.map(Value::text))
-        .with("admission", view.admission.and_then(admission))
+        .with("admission", view.admission.and_then(|it| admission(it, links)))
         .with("joining", members.problem(raft).map(Value::text))
         .with("leader", status.leader.map(NodeId::get))
         .with("term", status.term.0)
@@ -83,14 +83,21 @@ pub(super) fn formats(members: &Members) -> Record {
 }
 
 /// Why this start does not take part in consensus; null if it does.
-fn admission(admission: &Admission) -> Option<Value> {
+fn admission(admission: &Admission, links: &Links) -> Option<Value> {
     if let Some(verdict) = admission.verdict() {
         return Some(Value::text(verdict));
     }
     let silent: Vec<String> = admission.silent().map(|id| id.to_string()).collect();
+    let counters = links.counters();
+    let hint = match counters.refused[FrameError::Forged as usize] > 0 && counters.received == 0 {
+        true => {
+            "; it takes their frames for forged, so its link key may be from another master key"
+        }
+        false => "",
+    };
     (admission.permit() == AdmissionState::Pending).then(|| {
         Value::text(format_args!(
-            "waiting for these members to check its disk: {}",
+            "waiting for these members to check its disk: {}{hint}",
             silent.join(", ")
         ))
     })
