@@ -163,7 +163,7 @@ impl Rights {
     pub(crate) fn set_commands(&mut self, selector: &Selector, is_allowed: bool) {
         let is_all = *selector == Selector::Category(Categories::ALL);
         self.commands.retain(|(other, _)| !is_all && other != selector);
-        if is_allowed || !self.commands.is_empty() {
+        if is_allowed || !is_all {
             self.commands.push((selector.clone(), is_allowed));
         }
     }

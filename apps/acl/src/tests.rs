@@ -26,6 +26,13 @@ fn rights(rules: &str) -> Rights {
 }
 
 #[test]
+fn a_denial_counts_also_as_the_first_rule() {
+    let open = Permission { name: "client", ..Permission::ANY };
+    let allowed = ["", "-client", "+get -client -get"].map(|rules| rights(rules).allow(&open));
+    assert_eq!(allowed, [true, false, false]);
+}
+
+#[test]
 fn the_last_rule_that_matches_decides() {
     for (rules, allowed) in [
         ("", [false; 4]),
