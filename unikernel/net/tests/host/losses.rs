@@ -35,3 +35,28 @@ fn a_stream_survives_the_loss_of_every_fifth_frame() {
         world.echo(handle, 100_000);
     }
 }
+
+/// After a timeout, each side numbers its acknowledgements like data that the other has had long ago.
+#[test]
+fn two_sides_that_have_lost_all_acknowledgements_go_on() {
+    let mut world = World::new(64);
+    let handle = world.connect_and_echo(50_000, 50_000);
+    world.is_echoing = false;
+    world.stack.send(world.accepted[0], &[1; 5_000]);
+    world.step();
+    let crossing = std::mem::take(&mut world.wire.to_client);
+    world.socket(handle).set_nagle_enabled(false);
+    world.socket(handle).send_slice(&[2; 5_000]).unwrap();
+    world.silent = 50_000..50_001;
+    world.step();
+    (world.wire.to_client, world.loss) = (crossing, 1_000);
+    world.pass_seconds(1);
+    assert_eq!(
+        (world.socket(handle).recv_queue(), world.socket(handle).send_queue()),
+        (5_000, 5_000)
+    );
+    (world.silent, world.loss) = (0..0, 0);
+    world.stack.send(world.accepted[0], &[1]);
+    world.pass_seconds(3);
+    assert_eq!((world.socket(handle).recv_queue(), world.socket(handle).send_queue()), (5_001, 0));
+}
