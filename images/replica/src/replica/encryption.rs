@@ -122,7 +122,11 @@ impl ReplicatedLog {
             return;
         }
         if protection == Protection::Mixed {
-            if !raft.configuration().members().all(|id| id == own || links.is_encrypted(id)) {
+            // Until it votes, a new node may know only the earliest members, or none.
+            let known = raft.configuration();
+            if !known.is_voter(own)
+                || !known.members().all(|id| id == own || links.is_encrypted(id))
+            {
                 return;
             }
             links.refuse_clear();

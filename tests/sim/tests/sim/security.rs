@@ -119,3 +119,10 @@ fn a_removed_node_is_counted_and_changes_nothing() {
         world.check_recovery();
     }
 }
+
+/// Regression test: a node with a key joined members without keys, and refused their frames for good while
+/// its log did not name any member yet.
+#[test]
+fn a_new_node_waits_for_the_keys_of_members_that_it_does_not_know_yet() {
+    sim::runner::run(1016, &sim::runner::Options::default()).passed();
+}
