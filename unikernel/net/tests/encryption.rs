@@ -391,3 +391,19 @@ fn the_master_key_changes_without_a_loss_and_the_old_one_is_then_refused() {
     wire.start(3, 2, &[1], Key::OfOtherCluster);
     assert_eq!(wire.beat(3, 1), Some(0), "that is the new key");
 }
+
+#[test]
+fn a_peer_that_forgets_its_part_of_a_handshake_is_soon_reached() {
+    for seed in 0..1_000 {
+        let mut wire = Wire { delay_max_ms: 3, ..Wire::new(seed) };
+        wire.start(1, 1, &[2], Key::Own);
+        wire.start(2, 1, &[1], Key::Own);
+        wire.run(seed % 8);
+        let now = wire.now;
+        wire.of(1 + (seed / 8 % 2) as u16).renew(Random::predictable(seed), now);
+        assert!(
+            [wire.beat(1, 2), wire.beat(2, 1)].iter().all(|it| it.is_some_and(|it| it <= 350)),
+            "seed {seed}"
+        );
+    }
+}

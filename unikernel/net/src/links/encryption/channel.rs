@@ -25,9 +25,8 @@ const DOUBLINGS_MAX: u32 = 6;
 const PRESS_AFTER: Duration = Duration::from_millis(100);
 /// Frames wait for a session during so many repeats. Later ones are lost, as if the peer were off.
 const PATIENT_REPEATS: u32 = 4;
-/// A conclusion is given up after this time, because the peer may have forgotten its part. So is the hope
-/// that the peer has a session.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
+/// A session that is in doubt makes an initiation needless for so long.
+const DOUBT_MAX: Duration = Duration::from_secs(3);
 /// An initiation is replaced after this time. The response of a busy peer must not come too late, or it would
 /// be busier still.
 const INITIATION_MAX: Duration = Duration::from_secs(10);
@@ -43,8 +42,6 @@ pub(super) struct Channel {
     current: Option<u32>,
     initiating: Option<Initiating>,
     responding: Option<Responding>,
-    /// The number of an initiation of the peer that has crossed one of this node.
-    overruled: Option<u32>,
     silence: Silence,
     changeover: Option<Changeover>,
 }
@@ -118,9 +115,9 @@ pub(super) enum Received {
 
 impl Channel {
     pub(super) fn new(peer: NodeId) -> Channel {
-        let (sessions, current, initiating, responding, overruled, changeover) = Default::default();
+        let (sessions, current, initiating, responding, changeover) = Default::default();
         let silence = Silence::Nothing;
-        Channel { peer, sessions, current, initiating, responding, overruled, silence, changeover }
+        Channel { peer, sessions, current, initiating, responding, silence, changeover }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -141,7 +138,7 @@ impl Channel {
 
     /// The peer is of no interest any more.
     pub(super) fn give_up(&mut self) {
-        (self.initiating, self.overruled) = (None, None);
+        self.initiating = None;
         if let Some(Changeover::Replace(at)) = self.changeover {
             self.changeover = Some(Changeover::End(at));
         }
@@ -152,7 +149,7 @@ impl Channel {
         let number = own.random.number() as u32;
         let (handshake, message) =
             Handshake::initiate(&own.key, self.peer, number, &mut own.random);
-        let unless = doubted.map(|it| (it, now + HANDSHAKE_MAX));
+        let unless = doubted.map(|it| (it, now + DOUBT_MAX));
         let repeats = self.initiating.as_ref().map_or(0, |it| it.repeats);
         let new = Initiating {
             repeats,
@@ -165,10 +162,16 @@ impl Channel {
     fn repeat(&mut self, own: &mut Own, now: Instant) {
         let Some(it) = &mut self.initiating else { return };
         it.repeats = DOUBLINGS_MAX.min(it.repeats + 1);
-        let is_hopeful = it.handshake.as_ref().is_some_and(|it| !it.is_spoilt());
-        match now.since(it.began) < if is_hopeful { INITIATION_MAX } else { HANDSHAKE_MAX } {
-            true => it.send(self.peer, own, now),
-            false => self.initiate(None, own, now),
+        let (age, number) = (now.since(it.began), it.number);
+        match &it.handshake {
+            // The peer may have forgotten its part.
+            None if age > SILENCE_MAX => self.initiate(Some(number), own, now),
+            Some(handshake)
+                if age > if handshake.is_spoilt() { DOUBT_MAX } else { INITIATION_MAX } =>
+            {
+                self.initiate(None, own, now);
+            }
+            _ => it.send(self.peer, own, now),
         }
     }
 
@@ -208,7 +211,7 @@ impl Channel {
 
     /// This node has another key. From `due` on, it replaces the sessions that this does not vouch for.
     pub(super) fn change_key(&mut self, own: &Own, due: Instant) {
-        (self.initiating, self.responding, self.overruled) = (None, None, None);
+        (self.initiating, self.responding) = (None, None);
         if self.sessions.iter().any(|it| !own.key.is_under(it.voucher)) {
             self.changeover = Some(Changeover::Replace(due));
         }
@@ -313,7 +316,17 @@ impl Channel {
             own.send(self.peer, Purpose::Response, number, &it.response);
             return Ok(Received::Hearsay);
         }
-        if self.sessions.iter().any(|it| [number, u32::from_le_bytes(*unless)].contains(&it.number))
+        if self.session(Some(number)).is_some() {
+            return Ok(Received::Hearsay);
+        }
+        let unless = u32::from_le_bytes(*unless);
+        if self.session(Some(unless)).is_some_and(|it| it.is_confirmed) {
+            self.confirm(unless, own);
+            return Ok(Received::Hearsay);
+        } else if self
+            .initiating
+            .as_ref()
+            .is_some_and(|it| it.number == unless && it.handshake.is_none())
         {
             return Ok(Received::Hearsay);
         }
@@ -321,21 +334,18 @@ impl Channel {
             // Of two initiations that cross, that of the lower node number goes on. It may have been lost.
             (it.sent, it.repeats) = (now, 0);
             if own.id < self.peer {
-                self.overruled = Some(number);
                 it.send(self.peer, own, now);
-            } else {
-                it.unless.get_or_insert((number, now + HANDSHAKE_MAX)).0 = number;
+                return Ok(Received::Hearsay);
             }
+            it.unless.get_or_insert((number, now + DOUBT_MAX)).0 = number;
         }
-        if self.overruled != Some(number) {
-            own.spend(now)?;
-            let mut handshake =
-                Handshake::accept(&own.key, self.peer, number, message, &mut own.random)
-                    .map_err(|_| FrameError::Forged)?;
-            let response = handshake.respond(&own.key, own.life.to_bytes());
-            own.send(self.peer, Purpose::Response, number, &response);
-            self.responding = Some(Responding { number, handshake, response });
-        }
+        own.spend(now)?;
+        let mut handshake =
+            Handshake::accept(&own.key, self.peer, number, message, &mut own.random)
+                .map_err(|_| FrameError::Forged)?;
+        let response = handshake.respond(&own.key, own.life.to_bytes());
+        own.send(self.peer, Purpose::Response, number, &response);
+        self.responding = Some(Responding { number, handshake, response });
         Ok(Received::Hearsay)
     }
 
@@ -413,7 +423,7 @@ impl Channel {
 
     /// Stops using what another copy of this machine may have used.
     pub(super) fn renew(&mut self, own: &mut Own, now: Instant) {
-        (self.initiating, self.responding, self.overruled) = (None, None, None);
+        (self.initiating, self.responding) = (None, None);
         self.keep_sessions(|it| it.skip(own.random.number() as u64, now));
     }
 }
