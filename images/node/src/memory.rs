@@ -42,7 +42,7 @@ const CONNECTIONS_PER_LARGE: usize = 100;
 /// … in addition to these.
 const LARGE_MIN: usize = 28;
 /// The smallest machine gives up all but so many for its data.
-const LARGE_KEPT: usize = 12;
+const LARGE_KEPT: usize = 10;
 /// Tracing gets its minimum once more for this much additional memory …
 const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
 /// … up to this multiple, which bounds the time of a search.
