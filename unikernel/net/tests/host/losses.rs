@@ -60,3 +60,31 @@ fn two_sides_that_have_lost_all_acknowledgements_go_on() {
     world.pass_seconds(3);
     assert_eq!((world.socket(handle).recv_queue(), world.socket(handle).send_queue()), (5_001, 0));
 }
+
+/// After such a FIN, even the next sequence number is outside of the window that was last announced.
+#[test]
+fn an_acknowledgement_may_follow_a_fin_at_the_end_of_the_window() {
+    let mut world = World::new(64);
+    world.is_echoing = false;
+    let mut socket = Socket::new(SocketBuffer::new(vec![0; 100]), SocketBuffer::new(vec![0; 100]));
+    socket.connect(world.client.context(), (NODE, 6379), 50_000).unwrap();
+    let handle = world.sockets.add(socket);
+    world.steps(1_000);
+    world.stack.send(world.accepted[0], &[1; 100]);
+    world.stack.half_close(world.accepted[0]);
+    let mut burst = Vec::new();
+    for step in 0..1_000 {
+        if step == 10 {
+            world.socket(handle).send_slice(b"news").unwrap();
+        }
+        world.step();
+        burst.extend(world.wire.to_client.drain(..));
+    }
+    world.wire.to_client.extend(burst);
+    world.pass_seconds(3);
+    let socket = world.socket(handle);
+    assert_eq!(
+        (socket.state(), socket.recv_queue(), socket.send_queue()),
+        (State::CloseWait, 100, 0)
+    );
+}
