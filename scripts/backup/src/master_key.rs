@@ -75,7 +75,7 @@ impl MasterKey {
 
     /// A name for it that reveals nothing. Nodes show the same.
     pub fn name(&self) -> String {
-        self.sealing().name().to_string()
+        self.alone().sealing().name().to_string()
     }
 
     /// The key of secrets and of the certificate authority.

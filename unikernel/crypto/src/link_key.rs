@@ -66,6 +66,21 @@ impl Generation {
     }
 }
 
+/// The file, from the public key, the credential and the sealing key of each generation.
+fn write<'a>(
+    secret: &[u8; KEY_BYTES],
+    generations: impl Iterator<Item = ([u8; KEY_BYTES], [u8; SIGNATURE_BYTES], &'a SealingKey)>,
+) -> Vec<u8> {
+    // A vector that grows would leave copies of the secrets behind.
+    let mut file = Vec::with_capacity(LinkKey::FILE_MAX_BYTES);
+    file.push(VERSION);
+    file.extend(secret);
+    for (authority, credential, sealing) in generations {
+        file.extend(authority.iter().chain(&credential).chain(&*sealing.secret));
+    }
+    file
+}
+
 /// The identity of a node on its links.
 #[derive(Clone)]
 pub struct LinkKey {
@@ -90,13 +105,12 @@ impl LinkKey {
         owner: (ClusterId, NodeId),
         secret: [u8; KEY_BYTES],
     ) -> Vec<u8> {
-        let (mut file, public) = ([&[VERSION][..], &secret].concat(), public_key(secret));
-        for (authority, sealing) in generations {
-            file.extend(authority.verifying_key().to_bytes());
-            file.extend(authority.sign_message(&claim(owner, &public, sealing)).0);
-            file.extend(*sealing.secret);
-        }
-        file
+        let public = public_key(secret);
+        let generations = generations.iter().map(|(authority, sealing)| {
+            let credential = authority.sign_message(&claim(owner, &public, sealing));
+            (authority.verifying_key().to_bytes(), credential.0, sealing)
+        });
+        write(&secret, generations)
     }
 
     /// Reads the file of this node, and zeroises it.
@@ -139,10 +153,10 @@ impl LinkKey {
 
     /// Encrypts a later key of the same node, for its disk.
     pub fn wrap(&self, later: &LinkKey, random: [u8; KEY_BYTES]) -> Vec<u8> {
-        let mut file = Zeroizing::new([&[VERSION][..], &*later.secret].concat());
-        for Generation { authority, credential, sealing, .. } in &later.generations {
-            file.extend([&authority.to_bytes()[..], &credential.0, &*sealing.secret].concat());
-        }
+        let generations = later.generations.iter();
+        let generations =
+            generations.map(|it| (it.authority.to_bytes(), it.credential.0, &it.sealing));
+        let file = Zeroizing::new(write(&later.secret, generations));
         self.wrapping().seal("link key", &file, random)
     }
 
