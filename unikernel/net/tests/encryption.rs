@@ -320,6 +320,33 @@ fn old_sessions_and_those_of_a_restored_machine_are_replaced_without_a_loss() {
     }
 }
 
+/// Followers only talk to each other in an election, and each would begin a handshake with all others.
+#[test]
+fn idle_sessions_that_are_old_are_replaced_well_after_their_next_use_and_not_at_once() {
+    for is_restored in [false, true] {
+        let (mut wire, others) = (Wire::new(1), Vec::from_iter(2..=32));
+        wire.start(1, 1, &others, Key::Own);
+        others.iter().for_each(|id| wire.start(*id, 1, &[1], Key::Own));
+        wire.run(100);
+        let now = wire.now;
+        if is_restored {
+            wire.of(1).renew(Random::predictable(5), now);
+        }
+        wire.now += Duration::from_secs(if is_restored { 60 } else { 7_200 });
+        wire.sent.clear();
+        others.iter().for_each(|id| wire.say(1, *id, 0));
+        wire.run(1_000);
+        assert_eq!((wire.received.len(), wire.count(Purpose::Initiation)), (31, 0));
+        for _ in 0..30 {
+            let before = wire.count(Purpose::Conclusion);
+            wire.run(1_000);
+            assert!(wire.count(Purpose::Conclusion) - before <= 6);
+        }
+        assert_eq!(wire.count(Purpose::Conclusion), 31);
+        assert!(wire.links.values().all(|it| it.poll_timeout().is_none()));
+    }
+}
+
 #[test]
 fn a_link_follows_an_upgrade_and_a_rollback_until_clear_frames_are_refused() {
     let mut wire = Wire::pair([Key::OwnMixed, Key::None]);

@@ -1,8 +1,8 @@
 //! The sessions and handshakes with one node.
 //!
 //! Only the initiator repeats: its initiation until the response arrives, and its conclusion until a sealed
-//! frame does. A node begins a handshake when it has no session, when the session is old, and when its frames
-//! get no answer. A frame that is not authentic never makes it begin one, or end a session.
+//! frame does. A node begins a handshake when it has no session, some seconds after it has used an old one,
+//! and when its frames get no answer. A frame that is not authentic never makes it begin one, or end a session.
 
 use alloc::vec::Vec;
 
@@ -12,7 +12,7 @@ use wire::FrameError;
 use wire::sealed::{PREFIX_BYTES, Parts, Purpose, TRAILER_BYTES};
 
 use super::own::Own;
-use super::session::Session;
+use super::session::{self, Session};
 
 /// The one in use, the one before it, and one with another machine that has the peer's number.
 const SESSIONS_MAX: usize = 3;
@@ -43,6 +43,8 @@ pub(super) struct Channel {
     initiating: Option<Initiating>,
     responding: Option<Responding>,
     silence: Silence,
+    /// When to replace the session in use, which is old.
+    replace_at: Option<Instant>,
     changeover: Option<Changeover>,
 }
 
@@ -115,9 +117,10 @@ pub(super) enum Received {
 
 impl Channel {
     pub(super) fn new(peer: NodeId) -> Channel {
-        let (sessions, current, initiating, responding, changeover) = Default::default();
+        let (sessions, current, initiating, responding, replace_at, changeover) =
+            Default::default();
         let silence = Silence::Nothing;
-        Channel { peer, sessions, current, initiating, responding, silence, changeover }
+        Channel { peer, sessions, current, initiating, responding, silence, replace_at, changeover }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -138,7 +141,7 @@ impl Channel {
 
     /// The peer is of no interest any more.
     pub(super) fn give_up(&mut self) {
-        self.initiating = None;
+        (self.initiating, self.replace_at) = (None, None);
         if let Some(Changeover::Replace(at)) = self.changeover {
             self.changeover = Some(Changeover::End(at));
         }
@@ -183,7 +186,7 @@ impl Channel {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let step = self.changeover.map(|(Changeover::Replace(at) | Changeover::End(at))| at);
-        Instant::earliest([self.repeat_at(), step])
+        Instant::earliest([self.repeat_at(), self.replace_at, step])
     }
 
     pub(super) fn handle_timeout(&mut self, own: &mut Own, now: Instant) {
@@ -191,18 +194,20 @@ impl Channel {
             Some(Changeover::Replace(at)) if at <= now => {
                 self.changeover = Some(Changeover::End(now + CHANGEOVER));
                 let retired = self.sessions.iter_mut().filter(|it| !own.key.is_under(it.voucher));
-                retired.for_each(|it| it.replace_at = now);
-                if self.initiating.is_none()
-                    && self.session(self.current).is_none_or(|it| it.is_old(now))
-                {
-                    self.initiate(None, own, now);
-                }
+                retired.for_each(|it| it.old_at = now);
+                self.replace_at = Some(now);
             }
             Some(Changeover::End(at)) if at <= now => {
                 self.changeover = None;
                 self.keep_sessions(|it| own.key.is_under(it.voucher));
             }
             _ => {}
+        }
+        if self.replace_at.take_if(|due| *due <= now).is_some()
+            && self.initiating.is_none()
+            && self.session(self.current).is_none_or(|it| it.is_old(now))
+        {
+            self.initiate(None, own, now);
         }
         if self.repeat_at().is_some_and(|due| due <= now) {
             self.repeat(own, now);
@@ -217,7 +222,7 @@ impl Channel {
         }
     }
 
-    /// There is a frame to send. Returns whether a handshake was advanced for it.
+    /// There is a frame to send. Returns whether a handshake was advanced or scheduled for it.
     #[inline]
     pub(super) fn note_traffic(&mut self, own: &mut Own, now: Instant) -> bool {
         self.silence = match self.silence {
@@ -234,7 +239,11 @@ impl Channel {
             _ if !is_lost && young.is_some() => return false,
             Some(it) if now.since(it.sent) < PRESS_AFTER => return false,
             Some(_) => self.repeat(own, now),
-            None => self.initiate(young, own, now),
+            None => match self.current.filter(|_| !is_lost && self.changeover.is_none()) {
+                Some(_) if self.replace_at.is_some() => return false,
+                Some(old) => self.replace_at = Some(now + session::grace(old)),
+                None => self.initiate(young, own, now),
+            },
         }
         true
     }

@@ -7,10 +7,12 @@ use wire::sealed::{NUMBER_BYTES, PREFIX_BYTES, Parts, TRAILER_BYTES};
 
 use crate::links::Life;
 
-/// A session that is in use is replaced after this time, and up to [`SPREAD`] later.
+/// A session is old after this time.
 const LIFETIME: Duration = Duration::from_secs(3_600);
-/// Keeps the handshakes of a node apart.
-const SPREAD: Duration = Duration::from_secs(30);
+/// An old session is replaced no sooner than this after its next use, which may be an election, …
+const GRACE_MIN: Duration = Duration::from_secs(1);
+/// … and within this time, which keeps the handshakes of a node apart.
+const GRACE_MAX: Duration = Duration::from_secs(30);
 /// See [`Session::skip`]. It takes 128 of the longest skips to use up a session.
 const SKIP_MAX: u64 = 1 << 56;
 const COUNTER_MAX: u64 = 1 << 63;
@@ -34,7 +36,7 @@ pub(super) struct Session {
     /// The nonce of the next frame.
     counter: u64,
     window: Window,
-    pub(super) replace_at: Instant,
+    pub(super) old_at: Instant,
 }
 
 impl Session {
@@ -42,7 +44,7 @@ impl Session {
     pub(super) fn new(number: u32, keys: Established, message: &[u8], now: Instant) -> Session {
         let Established { sending, receiving, greeting, voucher } = keys;
         let (life, window) = (Life::from_bytes(greeting), Window::default());
-        let replace_at = now + LIFETIME + spread(number);
+        let old_at = now + LIFETIME;
         let proof = message.last_chunk().copied().unwrap_or_default();
         Session {
             proof,
@@ -54,7 +56,7 @@ impl Session {
             receiving,
             counter: 0,
             window,
-            replace_at,
+            old_at,
         }
     }
 
@@ -64,14 +66,14 @@ impl Session {
     }
 
     pub(super) fn is_old(&self, now: Instant) -> bool {
-        now >= self.replace_at
+        now >= self.old_at
     }
 
     /// Another copy of this machine may have used the next nonces. So the counter skips a `random` number of
-    /// them, which interrupts nothing, and the session is replaced soon. Returns whether it is still of use.
+    /// them, which interrupts nothing, and the session is old. Returns whether it is still of use.
     pub(super) fn skip(&mut self, random: u64, now: Instant) -> bool {
         self.counter += random % SKIP_MAX;
-        self.replace_at = self.replace_at.min(now + spread(self.number));
+        self.old_at = now;
         self.counter < COUNTER_MAX
     }
 
@@ -104,8 +106,9 @@ impl Session {
     }
 }
 
-fn spread(number: u32) -> Duration {
-    Duration::from_millis(u64::from(number) % SPREAD.as_millis())
+/// The time from the first use of an old session to its replacement.
+pub(super) fn grace(number: u32) -> Duration {
+    GRACE_MIN + Duration::from_millis(u64::from(number) % (GRACE_MAX - GRACE_MIN).as_millis())
 }
 
 /// The latest counters that were received, as a ring of bits (RFC 6479).
