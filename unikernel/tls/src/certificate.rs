@@ -43,7 +43,7 @@ impl Certificate {
     /// If there is none, or one is malformed.
     pub fn parse_all(pem: &[u8]) -> Result<Vec<Certificate>, Invalid> {
         let mut all = Vec::new();
-        for der in CertificateDer::pem_slice_iter(pem) {
+        for der in CertificateDer::pem_slice_iter(&ascii(pem)) {
             let certificate = Certificate(der.map_err(|_| Invalid::Certificate)?.to_vec());
             certificate.validity().ok_or(Invalid::Certificate)?;
             all.push(certificate);
@@ -121,6 +121,11 @@ pub(crate) fn verify(
 fn element(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
     let mut reader = SliceReader::new(sequence.value()).ok()?;
     core::iter::from_fn(|| AnyRef::decode(&mut reader).ok()).nth(index)
+}
+
+/// Programs on Windows write a byte order mark, or UTF-16. Either would hide the line that begins a section.
+pub(crate) fn ascii(pem: &[u8]) -> Vec<u8> {
+    pem.iter().copied().filter(|byte| matches!(byte, 1..=0x7f)).collect()
 }
 
 pub(crate) fn to_pem(label: &str, der: &[u8]) -> String {

@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{SignatureAlgorithm, SignatureScheme, sign};
 
 use crate::Invalid;
-use crate::certificate::to_pem;
+use crate::certificate::{ascii, to_pem};
 
 /// A secret key. Its signatures are deterministic (RFC 6979), so the same certificate can be issued again.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ impl Key {
     /// # Errors
     /// If there is none, or one of another kind.
     pub fn parse(pem: &[u8]) -> Result<Key, Invalid> {
-        let key = match PrivateKeyDer::from_pem_slice(pem) {
+        let key = match PrivateKeyDer::from_pem_slice(&ascii(pem)) {
             Ok(PrivateKeyDer::Pkcs8(der)) => {
                 p256::SecretKey::from_pkcs8_der(der.secret_pkcs8_der()).ok()
             }

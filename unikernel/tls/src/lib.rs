@@ -31,13 +31,23 @@ pub const RECORD_OVERHEAD_BYTES: usize = 22;
 
 /// Why a connection has failed.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
-#[error("TLS: {0}")]
+#[error("TLS: {0}{advice}", advice = self.advice())]
 pub struct Error(rustls::Error);
 
 impl Error {
     /// Whether this side does not trust the peer's certificate.
     pub fn is_distrust(&self) -> bool {
         matches!(self.0, rustls::Error::InvalidCertificate(_))
+    }
+
+    fn advice(&self) -> &'static str {
+        use rustls::CertificateError::{Expired, NotValidYet};
+        match self.0 {
+            rustls::Error::InvalidCertificate(Expired | NotValidYet) => {
+                "; compare the dates of both sides"
+            }
+            _ => "",
+        }
     }
 }
 

@@ -122,6 +122,8 @@ fn a_client_checks_issuer_name_and_date() {
         (&old, ("c", Some("spiffe://x/service/d")), NOW, false),
     ] {
         let result = connect(&client(trusted), &server, wanted, now);
+        let blames_date = result.as_ref().is_err_and(|it| it.to_string().contains("the dates"));
+        assert_eq!(blames_date, !is_good && now != NOW);
         assert_eq!(
             result.map(drop).map_err(|it| it.is_distrust()),
             is_good.then_some(()).ok_or(true),
@@ -168,4 +170,16 @@ fn files_are_read_as_they_are_written() {
     assert_eq!((first.names(), first.validity()), (names.into(), Some(0..=4_102_444_800)));
     assert_eq!(Certificate::parse_all(key(2).to_pem().as_bytes()), Err(Invalid::Certificate));
     assert!(Key::parse(first.to_pem().as_bytes()).is_err());
+}
+
+#[test]
+fn files_from_windows_are_read_whole() {
+    let chain = [1, 2].map(|seed| Authority::new(key(seed)).certificate());
+    let files = [chain[0].to_pem(), chain[1].to_pem(), key(1).to_pem()];
+    let joined = files.map(|it| format!("\u{feff}{it}").replace('\n', "\r\n")).concat();
+    let utf16 = Vec::from_iter(joined.encode_utf16().flat_map(u16::to_le_bytes));
+    for bytes in [joined.as_bytes(), &utf16] {
+        assert_eq!(Certificate::parse_all(bytes).unwrap(), chain);
+        assert!(chain[0].has_key(&Key::parse(bytes).unwrap()));
+    }
 }
