@@ -2,6 +2,8 @@
 
 mod admission;
 mod containers;
+mod failover;
+mod group;
 mod mesh;
 mod mesh_names;
 mod security;

@@ -130,6 +130,8 @@ pub struct Member {
     linked: Option<((u64, LogIndex, usize), u64)>,
     encoder: Encoder,
     leader: Option<NodeId>,
+    /// Peers that the switch has reported as gone. This waits for their last messages, which would refute it.
+    unreachable: BTreeSet<NodeId>,
 }
 
 impl ReplicatedLog {
@@ -191,8 +193,7 @@ impl ReplicatedLog {
                 None
             }
             Disposition::Unreachable(peer) => {
-                member.raft.handle_peer_unreachable(peer, now);
-                self.outputs.push_back(LogOutput::Unreachable(peer));
+                member.unreachable.insert(peer);
                 None
             }
             Disposition::Taken | Disposition::Refused(_) => None,
@@ -330,6 +331,8 @@ impl ReplicatedLog {
                 self.use_written_key(now);
             } else if let Some(message) = member.links.poll_message() {
                 self.take_message(message, now);
+            } else if !member.unreachable.is_empty() {
+                self.report_unreachable(now);
             } else if let Some(output) = member.raft.poll_output() {
                 self.take_from_raft(output, now);
             } else if let Some((peer, mtu)) = member.links.poll_mtu() {
@@ -340,6 +343,15 @@ impl ReplicatedLog {
                 self.take_trace();
                 return self.outputs.pop_front();
             }
+        }
+    }
+
+    #[cold]
+    fn report_unreachable(&mut self, now: Instant) {
+        let Some(member) = &mut self.member else { return };
+        while let Some(peer) = member.unreachable.pop_first() {
+            member.raft.handle_peer_unreachable(peer, now);
+            self.outputs.push_back(LogOutput::Unreachable(peer));
         }
     }
 

@@ -1,13 +1,11 @@
 //! Nodes that start on old copies of their disks, and nodes that must not be taken for such.
 
-mod group;
-
 use kv::Reply;
 use replica::admission::{AdmissionState, STARTS_MAX};
 use service::Stop;
 use service::testing::Disk;
 
-use group::Group;
+use super::group::Group;
 
 /// Longer than it takes to record a peer's progress.
 const RECORDED_MS: u64 = 600;

@@ -185,12 +185,6 @@ impl World {
         self.now
     }
 
-    fn copy(&self, frame: &[u8]) -> Frame {
-        let mut copy = self.packets.allocate_frame().expect("the pool suffices");
-        copy.append_copy(frame);
-        copy
-    }
-
     /// A millisecond passes.
     pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(1);
@@ -232,14 +226,15 @@ impl World {
         self.machine.set_room(|_| 32);
         self.machine.flush(self.now);
         while let Some(frame) = self.machine.poll_transmit() {
-            self.node.handle_frame(Nic::Cluster, self.copy(&frame), self.now);
+            self.node.handle_frame(Nic::Cluster, copy(&self.packets, &frame), self.now);
         }
         self.node.handle_iteration(1, Duration::from_micros(100));
     }
 
     fn deliver(&mut self, bytes: &[u8]) {
         let address = bytes.first_chunk().expect("a frame begins with its destination");
-        let (to, frame) = (node_of_mac(*address).map_or(2, NodeId::get), self.copy(bytes));
+        let (to, frame) =
+            (node_of_mac(*address).map_or(2, NodeId::get), copy(&self.packets, bytes));
         let other = self.others.iter_mut().find(|(number, ..)| *number == to);
         match (to, other) {
             (_, Some((_, node, _))) => node.handle_frame(Nic::Cluster, frame, self.now),
@@ -394,4 +389,11 @@ pub(crate) fn next_output(node: &mut Node, disk: &mut Disk, now: Instant) -> Opt
 /// The status codes of several responses.
 pub(crate) fn statuses(text: &str) -> Vec<&str> {
     text.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect()
+}
+
+/// A frame with these bytes.
+pub(crate) fn copy(packets: &Pool, bytes: &[u8]) -> Frame {
+    let mut frame = packets.allocate_frame().expect("the pool suffices");
+    frame.append_copy(bytes);
+    frame
 }

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use base::{Instant, LogIndex};
 use log::Level;
 use net::links;
-use raft::{Configuration, Encoder, Payload, RaftNode, Restored, SnapshotMeta, TermRuns};
+use raft::{Configuration, Payload, RaftNode, Restored, SnapshotMeta, TermRuns};
 use store::{Damage, Record, Recovered};
 
 use super::restoring::{QUESTION, Restoring};
@@ -200,9 +200,17 @@ impl ReplicatedLog {
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
                         .with_ledger_group(self.config.ledger_group.clone());
                 members.hold_formats(self.config.holds_formats, now);
-                let (linked, encoder, leader) = (None, Encoder::default(), None);
-                self.member =
-                    Some(Member { raft, links, members, admission, linked, encoder, leader });
+                let (linked, encoder, leader, unreachable) = Default::default();
+                self.member = Some(Member {
+                    raft,
+                    links,
+                    members,
+                    admission,
+                    linked,
+                    encoder,
+                    leader,
+                    unreachable,
+                });
                 self.note_room();
                 let epoch = recovered.epoch;
                 self.outputs.push_back(LogOutput::Ready { epoch });

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use kv::Reply;
-use net::addresses::node_of_mac;
+use net::addresses::{cluster_mac, node_of_mac};
 use pool::{PAGE_BYTES, Pool};
 use replica::admission::AdmissionState;
 use service::testing::Disk;
@@ -13,7 +13,7 @@ use service::{Nic, Stop};
 
 use crate::node::Node;
 use crate::output::Output;
-use crate::tests::world::{boot, next_output};
+use crate::tests::world::{boot, copy, next_output};
 
 /// The nodes 1, 2 and 3. Two groups that are treated alike behave alike.
 pub(super) struct Group {
@@ -48,6 +48,19 @@ impl Group {
     pub(super) fn kill(&mut self, id: u16) {
         self.nodes.remove(&id);
         self.disks.entry(id).or_default().crash();
+    }
+
+    /// Kills the leader. The others get its last heartbeat and the switch's notice in one burst.
+    pub(super) fn kill_behind_heartbeat(&mut self, leader: u16) {
+        self.now += Duration::from_millis(50);
+        let frames = self.turn(leader);
+        assert!(frames.len() >= 2, "heartbeats were due");
+        frames.iter().for_each(|frame| self.deliver(leader, frame));
+        self.kill(leader);
+        let notice = notice::link_lost(cluster_mac(NodeId::new(leader).unwrap()).0);
+        for node in self.nodes.values_mut() {
+            node.handle_frame(Nic::Cluster, copy(&self.packets, &notice), self.now);
+        }
     }
 
     /// Starts a node on a copy of this disk.
@@ -119,9 +132,7 @@ impl Group {
         let to = node_of_mac(*address).map_or(0, NodeId::get);
         let is_lost = self.cut_off.contains(&from) || self.cut_off.contains(&to);
         if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
-            let mut frame = self.packets.allocate_frame().expect("the pool suffices");
-            frame.append_copy(bytes);
-            node.handle_frame(Nic::Cluster, frame, self.now);
+            node.handle_frame(Nic::Cluster, copy(&self.packets, bytes), self.now);
         }
     }
 }
