@@ -2,7 +2,8 @@
 //!
 //! Only the initiator repeats: its initiation until the response arrives, and its conclusion until a sealed
 //! frame does. A node begins a handshake when it has no session, some seconds after it has used an old one,
-//! and when its frames get no answer. A frame that is not authentic never makes it begin one, or end a session.
+//! and when its frames get no answer. A frame that is not authentic never makes it begin one, or end a
+//! session.
 
 use alloc::vec::Vec;
 
