@@ -130,7 +130,8 @@ pub struct Member {
     linked: Option<((u64, LogIndex, usize), u64)>,
     encoder: Encoder,
     leader: Option<NodeId>,
-    /// Peers that the switch has reported as gone. This waits for their last messages, which would refute it.
+    /// Peers that the switch has reported as gone. Raft is told at once, for the pre-votes that follow the
+    /// notice, and again after the queued messages, because the peer's last one refutes it.
     unreachable: BTreeSet<NodeId>,
 }
 
@@ -193,7 +194,9 @@ impl ReplicatedLog {
                 None
             }
             Disposition::Unreachable(peer) => {
+                member.raft.handle_peer_unreachable(peer, now);
                 member.unreachable.insert(peer);
+                self.outputs.push_back(LogOutput::Unreachable(peer));
                 None
             }
             Disposition::Taken | Disposition::Refused(_) => None,
@@ -351,7 +354,6 @@ impl ReplicatedLog {
         let Some(member) = &mut self.member else { return };
         while let Some(peer) = member.unreachable.pop_first() {
             member.raft.handle_peer_unreachable(peer, now);
-            self.outputs.push_back(LogOutput::Unreachable(peer));
         }
     }
 
