@@ -24,7 +24,7 @@ use base::{Instant, LogIndex, NodeId};
 use block::{BlockCompletion, BlockRequest};
 use bytes::Bytes;
 use log::Level;
-use net::links::{Disposition, Links, Urgency};
+use net::links::{Arrival, Disposition, Links, Urgency};
 use pool::{Frame, Pool};
 use raft::{Encoder, FetchId, LogEntry, Payload, RaftNode, ReadError, Ticket, TransferError};
 use store::{Record, Store};
@@ -130,9 +130,6 @@ pub struct Member {
     linked: Option<((u64, LogIndex, usize), u64)>,
     encoder: Encoder,
     leader: Option<NodeId>,
-    /// Peers that the switch has reported as gone. Raft is told at once, for the pre-votes that follow the
-    /// notice, and again after the queued messages, because the peer's last one refutes it.
-    unreachable: BTreeSet<NodeId>,
 }
 
 impl ReplicatedLog {
@@ -191,12 +188,6 @@ impl ReplicatedLog {
             }
             Disposition::Refused(FrameError::Twin) => {
                 self.note_twins(now);
-                None
-            }
-            Disposition::Unreachable(peer) => {
-                member.raft.handle_peer_unreachable(peer, now);
-                member.unreachable.insert(peer);
-                self.outputs.push_back(LogOutput::Unreachable(peer));
                 None
             }
             Disposition::Taken | Disposition::Refused(_) => None,
@@ -332,10 +323,14 @@ impl ReplicatedLog {
             } else if member.admission.awaits_disk() && self.store.are_notes_durable() {
                 member.admission.handle_durable(now);
                 self.use_written_key(now);
-            } else if let Some(message) = member.links.poll_message() {
-                self.take_message(message, now);
-            } else if !member.unreachable.is_empty() {
-                self.report_unreachable(now);
+            } else if let Some(arrival) = member.links.poll_arrival() {
+                match arrival {
+                    Arrival::Message(message) => self.take_message(message, now),
+                    Arrival::Unreachable(peer) => {
+                        member.raft.handle_peer_unreachable(peer, now);
+                        self.outputs.push_back(LogOutput::Unreachable(peer));
+                    }
+                }
             } else if let Some(output) = member.raft.poll_output() {
                 self.take_from_raft(output, now);
             } else if let Some((peer, mtu)) = member.links.poll_mtu() {
@@ -346,14 +341,6 @@ impl ReplicatedLog {
                 self.take_trace();
                 return self.outputs.pop_front();
             }
-        }
-    }
-
-    #[cold]
-    fn report_unreachable(&mut self, now: Instant) {
-        let Some(member) = &mut self.member else { return };
-        while let Some(peer) = member.unreachable.pop_first() {
-            member.raft.handle_peer_unreachable(peer, now);
         }
     }
 

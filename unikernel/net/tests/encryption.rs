@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng};
 use crypto::{LinkKey, Random, SigningKey};
-use net::links::{Config, Disposition, Links, Protection, Secrets};
+use net::links::{Arrival, Config, Disposition, Links, Protection, Secrets};
 use pool::{PAGE_BYTES, Pool};
 use wire::sealed::{self, Purpose};
 use wire::{FrameError, Lane, ServiceId, TraceContext};
@@ -129,7 +129,7 @@ impl Wire {
         let (links, mut frame) = (self.links.get_mut(&to)?, self.pool.allocate_frame().unwrap());
         frame.append_copy(bytes);
         let disposition = links.handle_frame(frame, self.now);
-        while let Some(message) = links.poll_message() {
+        while let Some(Arrival::Message(message)) = links.poll_arrival() {
             let number = u32::from_le_bytes(*message.content.first_chunk().unwrap());
             assert_eq!(message.content[4..], MARK.repeat(number as usize % 200));
             self.received.push((to, message.from.get(), number));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng, limits};
-use net::links::{Config, Disposition, Life, Links, SendError};
+use net::links::{Arrival, Config, Disposition, Life, Links, SendError};
 use pool::{PAGE_BYTES, Pool};
 use wire::{FrameError, Lane, ServiceId, TraceContext};
 
@@ -91,7 +91,7 @@ impl Wire {
         if let Disposition::Refused(refusal) = links.handle_frame(frame, self.now) {
             self.refused.push((to, refusal));
         }
-        while let Some(message) = links.poll_message() {
+        while let Some(Arrival::Message(message)) = links.poll_arrival() {
             let number = u32::from_le_bytes(message.content[..4].try_into().unwrap());
             self.received.push((message.from, to, number));
         }

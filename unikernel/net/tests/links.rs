@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng, limits};
-use net::links::{Config, Disposition, Links, Message, SendError};
+use net::links::{Arrival, Config, Disposition, Links, Message, SendError};
 use pool::{PAGE_BYTES, Pool};
 use wire::{FrameError, Lane, ServiceId, TraceContext};
 
@@ -69,7 +69,7 @@ impl Network {
     fn drain(&mut self, id: NodeId) {
         let (links, _) = self.nodes.get_mut(&id).unwrap();
         links.check_invariants();
-        while let Some(message) = links.poll_message() {
+        while let Some(Arrival::Message(message)) = links.poll_arrival() {
             self.received.entry(id).or_default().push(message);
         }
         while let Some((_, frame)) = links.poll_transmit(self.now) {

@@ -63,6 +63,18 @@ impl Group {
         }
     }
 
+    /// Runs only this node until it sends something, which arrives, but is not handled yet.
+    pub(super) fn run_alone(&mut self, id: u16) {
+        for _ in 0..100 {
+            self.now += Duration::from_millis(1);
+            let frames = self.turn(id);
+            if frames.iter().any(|frame| self.nodes.contains_key(&destination(frame))) {
+                return frames.iter().for_each(|frame| self.deliver(id, frame));
+            }
+        }
+        panic!("node {id} stays silent");
+    }
+
     /// Starts a node on a copy of this disk.
     pub(super) fn start_on(&mut self, id: u16, disk: &Disk) {
         self.disks.insert(id, disk.copy());
@@ -128,11 +140,15 @@ impl Group {
     }
 
     fn deliver(&mut self, from: u16, bytes: &[u8]) {
-        let address = bytes.first_chunk().expect("a frame begins with its destination");
-        let to = node_of_mac(*address).map_or(0, NodeId::get);
+        let to = destination(bytes);
         let is_lost = self.cut_off.contains(&from) || self.cut_off.contains(&to);
         if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
             node.handle_frame(Nic::Cluster, copy(&self.packets, bytes), self.now);
         }
     }
+}
+
+fn destination(frame: &[u8]) -> u16 {
+    let address = frame.first_chunk().expect("a frame begins with its destination");
+    node_of_mac(*address).map_or(0, NodeId::get)
 }

@@ -200,17 +200,9 @@ impl ReplicatedLog {
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
                         .with_ledger_group(self.config.ledger_group.clone());
                 members.hold_formats(self.config.holds_formats, now);
-                let (linked, encoder, leader, unreachable) = Default::default();
-                self.member = Some(Member {
-                    raft,
-                    links,
-                    members,
-                    admission,
-                    linked,
-                    encoder,
-                    leader,
-                    unreachable,
-                });
+                let (linked, encoder, leader) = Default::default();
+                self.member =
+                    Some(Member { raft, links, members, admission, linked, encoder, leader });
                 self.note_room();
                 let epoch = recovered.epoch;
                 self.outputs.push_back(LogOutput::Ready { epoch });

@@ -1,7 +1,7 @@
 //! The links of a node: frames from peers, guests and nobody, in any order, peers that come and go, and time.
 
 use base::{ClusterId, Duration, Instant, limits};
-use net::links::{Config, Disposition, Links};
+use net::links::{Arrival, Config, Disposition, Links};
 use pool::{Frame, PAGE_BYTES, Pool};
 use wire::{HEADER_BYTES, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
 
@@ -64,14 +64,16 @@ fn deliver(links: &mut Links, pool: &Pool, bytes: &[u8], now: Instant) {
     frame.append_copy(bytes);
     match links.handle_frame(frame, now) {
         Disposition::Foreign(frame) => assert_eq!(&frame[..], bytes, "given back as it was"),
-        Disposition::Taken | Disposition::Unreachable(_) | Disposition::Refused(_) => {}
+        Disposition::Taken | Disposition::Refused(_) => {}
     }
 }
 
 fn drain(links: &mut Links, now: Instant) {
     links.check_invariants();
-    while let Some(message) = links.poll_message() {
-        assert!((1..=limits::MESSAGE_MAX_BYTES).contains(&message.content.len()));
+    while let Some(arrival) = links.poll_arrival() {
+        if let Arrival::Message(message) = arrival {
+            assert!((1..=limits::MESSAGE_MAX_BYTES).contains(&message.content.len()));
+        }
     }
     let mut sent = 0;
     while let Some((_, frame)) = links.poll_transmit(now) {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use base::{ClusterId, Duration, Instant};
 use crypto::{LinkKey, Random, SigningKey};
 use net::addresses::LINK_PORT;
-use net::links::{Config, Links, Secrets};
+use net::links::{Arrival, Config, Links, Secrets};
 use pool::{PAGE_BYTES, Pool};
 use wire::sealed::Purpose;
 use wire::{ServiceId, TraceContext};
@@ -79,7 +79,7 @@ pub(super) fn run(bytes: &[u8]) {
             }
         }
         links.handle_timeout(now);
-        while let Some(message) = links.poll_message() {
+        while let Some(Arrival::Message(message)) = links.poll_arrival() {
             let is_said =
                 matches!(*message.content, [by, it] if usize::from(by) != side && it <= said);
             assert!(is_said && message.from == other, "it was never sent");

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use wire::{Repr, ServiceId, TraceContext};
 
 use super::peer::{Life, Peer, is_about_admission};
-use super::{Links, Message};
+use super::{Arrival, Links, Message};
 
 /// The restrictions, which also apply to links that do not exist yet.
 #[derive(Debug, Default)]
@@ -62,7 +62,8 @@ impl Links {
         if is_about_admission(repr) {
             let (service, trace) = (ServiceId::ADMISSION, TraceContext::default());
             let content = Bytes::copy_from_slice(content);
-            self.messages.push_back(Message { from, life, service, trace, content });
+            let message = Message { from, life, service, trace, content };
+            self.arrivals.push_back(Arrival::Message(message));
         } else if self.admission.expected.get(&from).is_some_and(|expected| *expected != life) {
             self.admission.unexpected = Some(from);
         }

@@ -98,6 +98,16 @@ pub struct Message {
     pub content: Bytes,
 }
 
+/// What the links have received. The order matters: a peer's last heartbeat must not refute the notice that
+/// followed it, and the pre-votes that the notice causes must not overtake it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Arrival {
+    /// A message from a peer or a guest.
+    Message(Message),
+    /// The switch reports that this peer has lost its link. The report may be wrong, or forged.
+    Unreachable(NodeId),
+}
+
 /// The priority of an outgoing frame. Frames of the same priority must reach the NIC in order, or those that
 /// were overtaken are considered lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -117,8 +127,6 @@ pub enum Urgency {
 pub enum Disposition {
     /// It was accepted.
     Taken,
-    /// The switch reports that this peer has lost its link. The report may be wrong, or forged.
-    Unreachable(NodeId),
     /// It is not a frame of a link, and is returned to the caller.
     Foreign(Frame),
     /// It was invalid, and was dropped.
@@ -156,7 +164,7 @@ pub struct Links {
     /// The first stream number of a new link. It follows those of all removed links, so that a peer that
     /// remembers one of them can tell the difference.
     first_stream: u32,
-    messages: VecDeque<Message>,
+    arrivals: VecDeque<Arrival>,
     round_robin: RoundRobin,
     is_disconnected: bool,
     /// The peers whose MTU has changed since [`Links::poll_mtu`].
@@ -189,7 +197,7 @@ impl Links {
             admission: Admission::default(),
             encryption: None,
             first_stream,
-            messages: VecDeque::new(),
+            arrivals: VecDeque::new(),
             round_robin: RoundRobin::default(),
             is_disconnected: false,
             resized: BTreeSet::new(),
@@ -315,7 +323,8 @@ impl Links {
     fn take_notice(&mut self, station: [u8; 6]) -> Disposition {
         let peer = node_of_mac(station).filter(|peer| self.peers.contains_key(peer));
         self.counters.notices += 1;
-        peer.map_or(Disposition::Taken, Disposition::Unreachable)
+        self.arrivals.extend(peer.map(Arrival::Unreachable));
+        Disposition::Taken
     }
 
     fn take_clear(&mut self, bytes: &[u8], now: Instant) -> Result<(), FrameError> {
@@ -368,7 +377,8 @@ impl Links {
                 self.pool.count_copied(incoming.content.len());
             }
             let (service, trace, content) = (incoming.service, incoming.trace, incoming.content);
-            self.messages.push_back(Message { from: source, life, service, trace, content });
+            let message = Message { from: source, life, service, trace, content };
+            self.arrivals.push_back(Arrival::Message(message));
         }
         if self.memory.receiving.status().refused > refused {
             self.peers.values_mut().for_each(|peer| peer.forget_begun(now));
@@ -377,9 +387,9 @@ impl Links {
         Ok(())
     }
 
-    /// The next received message.
-    pub fn poll_message(&mut self) -> Option<Message> {
-        self.messages.pop_front()
+    /// The next message or notice, in the order of their frames.
+    pub fn poll_arrival(&mut self) -> Option<Arrival> {
+        self.arrivals.pop_front()
     }
 
     /// A peer whose path has turned out to have another MTU, and that MTU in bytes.

@@ -13,7 +13,7 @@ use base::limits::{
 };
 use base::{ClusterId, Duration, Instant};
 use net::addresses::node_of_mac;
-use net::links::{Config, Disposition, Links};
+use net::links::{Arrival, Config, Disposition, Links};
 use pool::{Frame, PAGE_BYTES, Pool};
 use raft::{Encoder, Message, Output, RaftNode, Restored};
 use service::Nic;
@@ -89,7 +89,7 @@ impl Member {
             self.raft.handle_timeout(now);
         }
         self.links.handle_timeout(now);
-        while let Some(message) = self.links.poll_message() {
+        while let Some(Arrival::Message(message)) = self.links.poll_arrival() {
             let content = Message::decode(&message.content).unwrap();
             self.raft.handle_message(message.from, content, now);
         }
