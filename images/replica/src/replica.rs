@@ -204,9 +204,12 @@ impl ReplicatedLog {
         self.member.iter_mut().for_each(|member| member.raft.note_disk_progress(now));
     }
 
-    /// See [`RaftNode::note_delay`].
+    /// See [`RaftNode::note_delay`] and [`Links::note_delay`].
     pub fn note_delay(&mut self, delay: base::Duration, now: Instant) {
-        self.member.iter_mut().for_each(|member| member.raft.note_delay(delay, now));
+        if let Some(member) = &mut self.member {
+            member.raft.note_delay(delay, now);
+            member.links.note_delay(delay, now);
+        }
     }
 
     /// Handles the deadlines that have passed.
@@ -218,6 +221,7 @@ impl ReplicatedLog {
             member.links.handle_timeout(now);
             if let Some(due) = member.raft.poll_timeout().filter(|due| *due <= now) {
                 member.raft.note_delay(now.since(due), now);
+                member.links.note_delay(now.since(due), now);
                 member.raft.handle_timeout(now);
             }
             if member.members.poll_timeout(&member.raft).is_some_and(|at| at <= now) {

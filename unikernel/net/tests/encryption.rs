@@ -165,7 +165,7 @@ impl Wire {
         }
     }
 
-    /// Repeats do not count: they cost nothing.
+    /// Repeats do not count: they need no arithmetic on the curve.
     fn count(&self, purpose: Purpose) -> usize {
         let is_meant = |it: &&Vec<u8>| it[PAYLOAD..][..2] == [sealed::VERSION, purpose as u8];
         BTreeSet::from_iter(self.sent.iter().filter(is_meant)).len()
@@ -397,6 +397,23 @@ fn a_slow_peer_costs_one_handshake() {
         assert!(wire.received.len() > 20);
         assert_eq!([Purpose::Response, Purpose::Conclusion].map(|it| wire.count(it)), [1, 1]);
     }
+}
+
+/// With 32 machines on a slow host, repeats were nine tenths of all frames, and doubled the time to start.
+#[test]
+fn nodes_that_are_delayed_themselves_wait_longer_before_they_repeat() {
+    let mut wire = Wire { delay_min_ms: 500, ..Wire::new(1) };
+    wire.start(1, 1, &[2], Key::Own);
+    wire.start(2, 1, &[1], Key::Own);
+    let now = wire.now;
+    [1, 2].into_iter().for_each(|id| wire.of(id).note_delay(Duration::from_millis(250), now));
+    wire.say(1, 2, 0);
+    wire.say(2, 1, 0);
+    wire.run(4_000);
+    assert_eq!(wire.received.len(), 2);
+    let is_handshake = |frame: &&Vec<u8>| frame[PAYLOAD + 1] >= Purpose::Initiation as u8;
+    let frames = wire.sent.iter().filter(is_handshake).count();
+    assert!(frames <= 10, "{frames} frames");
 }
 
 #[test]

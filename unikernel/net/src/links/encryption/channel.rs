@@ -3,7 +3,7 @@
 //! Only the initiator repeats: its initiation until the response arrives, and its conclusion until a sealed
 //! frame does. A node begins a handshake when it has no session, some seconds after it has used an old one,
 //! and when its frames get no answer. A frame that is not authentic never makes it begin one, or end a
-//! session.
+//! session. On a busy host, all waits for an answer are longer.
 
 use alloc::vec::Vec;
 
@@ -65,7 +65,11 @@ struct Initiating {
     message: Vec<u8>,
     began: Instant,
     sent: Instant,
+    /// The backoff at that time.
+    backoff: Duration,
     repeats: u32,
+    /// The last initiation of the peer that has crossed this one.
+    crossed: Option<u32>,
     /// A session that the peer may have, and until when it is asked to ignore the initiation if it does.
     unless: Option<(u32, Instant)>,
 }
@@ -77,11 +81,22 @@ impl Initiating {
         message: Vec<u8>,
         now: Instant,
     ) -> Initiating {
-        Initiating { number, handshake, message, began: now, sent: now, repeats: 0, unless: None }
+        let (backoff, repeats, crossed, unless) = Default::default();
+        Initiating {
+            number,
+            handshake,
+            message,
+            began: now,
+            sent: now,
+            backoff,
+            repeats,
+            crossed,
+            unless,
+        }
     }
 
     fn send(&mut self, peer: NodeId, own: &mut Own, now: Instant) {
-        self.sent = now;
+        (self.sent, self.backoff) = (now, own.backoff(now));
         if self.handshake.is_none() {
             return own.send(peer, Purpose::Conclusion, self.number, &self.message);
         }
@@ -169,7 +184,9 @@ impl Channel {
         let (age, number) = (now.since(it.began), it.number);
         match &it.handshake {
             // The peer may have forgotten its part.
-            None if age > SILENCE_MAX => self.initiate(Some(number), own, now),
+            None if own.has_waited(it.began, SILENCE_MAX, now) => {
+                self.initiate(Some(number), own, now)
+            }
             Some(handshake)
                 if age > if handshake.is_spoilt() { DOUBT_MAX } else { INITIATION_MAX } =>
             {
@@ -182,7 +199,7 @@ impl Channel {
     /// An initiation beside a session is only repeated with traffic, so a peer that is off costs no timer.
     fn repeat_at(&self) -> Option<Instant> {
         let it = self.initiating.as_ref().filter(|it| !self.is_open() || it.handshake.is_none())?;
-        Some(it.sent + REPEAT_AFTER.times(1 << it.repeats))
+        Some(it.sent + REPEAT_AFTER.times(1 << it.repeats) + it.backoff)
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -228,17 +245,16 @@ impl Channel {
     pub(super) fn note_traffic(&mut self, own: &mut Own, now: Instant) -> bool {
         self.silence = match self.silence {
             Silence::Nothing => Silence::TrafficSince(now),
-            Silence::TrafficSince(at) if now.since(at) > SILENCE_MAX => {
+            Silence::TrafficSince(at) if own.has_waited(at, SILENCE_MAX, now) => {
                 Silence::QuestionsSince(now)
             }
             silence => silence,
         };
-        let is_lost =
-            matches!(self.silence, Silence::QuestionsSince(at) if now.since(at) > SILENCE_MAX);
+        let is_lost = matches!(self.silence, Silence::QuestionsSince(at) if own.has_waited(at, SILENCE_MAX, now));
         let young = self.session(self.current).filter(|it| !it.is_old(now)).map(|it| it.number);
         match &self.initiating {
             _ if !is_lost && young.is_some() => return false,
-            Some(it) if now.since(it.sent) < PRESS_AFTER => return false,
+            Some(it) if now.since(it.sent) < PRESS_AFTER + it.backoff => return false,
             Some(_) => self.repeat(own, now),
             None => match self.current.filter(|_| !is_lost && self.changeover.is_none()) {
                 Some(_) if self.replace_at.is_some() => return false,
@@ -342,11 +358,15 @@ impl Channel {
         }
         if let Some(it) = self.initiating.as_mut().filter(|it| it.handshake.is_some()) {
             // Of two initiations that cross, that of the lower node number goes on. It may have been lost.
-            (it.sent, it.repeats) = (now, 0);
+            let is_new = it.crossed.replace(number) != Some(number);
             if own.id < self.peer {
-                it.send(self.peer, own, now);
+                if is_new || now >= it.sent + it.backoff {
+                    it.repeats = 0;
+                    it.send(self.peer, own, now);
+                }
                 return Ok(Received::Hearsay);
             }
+            (it.sent, it.backoff, it.repeats) = (now, own.backoff(now), 0);
             it.unless.get_or_insert((number, now + DOUBT_MAX)).0 = number;
         }
         own.spend(now)?;

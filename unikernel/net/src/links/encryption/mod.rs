@@ -9,7 +9,6 @@ mod own;
 mod session;
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 
 use base::{Duration, Instant, LiteMap, NodeId, limits};
 use crypto::{LinkKey, Random};
@@ -85,8 +84,8 @@ impl Links {
     pub fn encrypted(config: Config, pool: Pool, secrets: Secrets, now: Instant) -> Links {
         let (Secrets { key, random, accepts_clear }, Config { cluster, id, epoch, nonce, .. }) =
             (secrets, config.clone());
-        let (life, frames) = (Life { epoch, nonce }, VecDeque::new());
-        let own = Own { cluster, id, life, key, random, frames, rested_at: now };
+        let (life, (frames, backoff)) = (Life { epoch, nonce }, Default::default());
+        let own = Own { cluster, id, life, key, random, frames, rested_at: now, backoff };
         let encryption = Encryption { own, accepts_clear, channels: LiteMap::new(), due: None };
         let peers = config.peers.iter().copied().collect();
         let mut links = Links::new(Config { peers: alloc::vec::Vec::new(), ..config }, pool);
@@ -130,6 +129,12 @@ impl Links {
             }
         }
         self.follow_channels();
+    }
+
+    /// This node has been unable to react for so long. Its peers are probably as slow, so handshakes wait
+    /// longer for answers: repeats would make them slower still.
+    pub fn note_delay(&mut self, delay: Duration, now: Instant) {
+        self.encryption.iter_mut().for_each(|it| it.own.backoff.note_delay(delay, now));
     }
 
     /// The key of this node, if it has one.

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Duration, Instant, NodeId};
+use base::{Backoff, ClusterId, Duration, Instant, NodeId};
 use crypto::{LinkKey, Random};
 use wire::FrameError;
 use wire::sealed::{PREFIX_BYTES, Parts, Purpose};
@@ -27,11 +27,24 @@ pub(super) struct Own {
     pub(super) frames: VecDeque<(NodeId, Vec<u8>)>,
     /// When the allowance of steps will be full again.
     pub(super) rested_at: Instant,
+    pub(super) backoff: Backoff,
 }
 
 impl Own {
     pub(super) fn prefix(&self, to: NodeId, purpose: Purpose) -> [u8; PREFIX_BYTES] {
         purpose.prefix(self.cluster, self.id, to)
+    }
+
+    /// What is added to each wait for an answer, because the machine has recently been delayed.
+    pub(super) fn backoff(&mut self, now: Instant) -> Duration {
+        self.backoff.note_time(now);
+        self.backoff.extra()
+    }
+
+    /// Whether more than `timeout` and the backoff have passed since `start`.
+    #[inline]
+    pub(super) fn has_waited(&mut self, start: Instant, timeout: Duration, now: Instant) -> bool {
+        now > start + timeout && now > start + timeout + self.backoff(now)
     }
 
     /// Queues a message of a handshake.
