@@ -250,7 +250,8 @@ impl Channel {
             }
             silence => silence,
         };
-        let is_lost = matches!(self.silence, Silence::QuestionsSince(at) if own.has_waited(at, SILENCE_MAX, now));
+        let is_lost = matches!(self.silence, Silence::QuestionsSince(at)
+            if own.has_waited(at, SILENCE_MAX, now));
         let young = self.session(self.current).filter(|it| !it.is_old(now)).map(|it| it.number);
         match &self.initiating {
             _ if !is_lost && young.is_some() => return false,
