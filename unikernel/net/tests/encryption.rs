@@ -399,7 +399,7 @@ fn a_slow_peer_costs_one_handshake() {
     }
 }
 
-/// With 32 machines on a slow host, repeats were nine tenths of all frames, and doubled the time to start.
+/// Each repeat is answered, so with 32 machines on a slow host, repeats cause the delays that cause them.
 #[test]
 fn nodes_that_are_delayed_themselves_wait_longer_before_they_repeat() {
     let mut wire = Wire { delay_min_ms: 500, ..Wire::new(1) };

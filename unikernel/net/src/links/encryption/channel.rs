@@ -3,7 +3,7 @@
 //! Only the initiator repeats: its initiation until the response arrives, and its conclusion until a sealed
 //! frame does. A node begins a handshake when it has no session, some seconds after it has used an old one,
 //! and when its frames get no answer. A frame that is not authentic never makes it begin one, or end a
-//! session. On a busy host, all waits for an answer are longer.
+//! session. On a busy host, it waits longer before it repeats or takes silence for a loss.
 
 use alloc::vec::Vec;
 

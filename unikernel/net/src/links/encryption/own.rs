@@ -35,7 +35,7 @@ impl Own {
         purpose.prefix(self.cluster, self.id, to)
     }
 
-    /// What is added to each wait for an answer, because the machine has recently been delayed.
+    /// What is added to the waits for repeats and silence, because the machine has recently been delayed.
     pub(super) fn backoff(&mut self, now: Instant) -> Duration {
         self.backoff.note_time(now);
         self.backoff.extra()
