@@ -291,7 +291,7 @@ impl End {
         }
         let (offset, written) = (self.sent, self.written());
         let end = self.limit.min(written).max(offset);
-        let finishes = self.output == Output::Closed && end == written && !self.is_opening;
+        let finishes = self.output == Output::Closed && end == written;
         if end == offset && !finishes && !self.must_send && !self.has_window_to_tell() {
             return None;
         }

@@ -33,9 +33,9 @@ pub struct Definition {
     pub ports: &'static [u16],
     /// The UDP ports whose datagrams it gets.
     pub udp_ports: &'static [RangeInclusive<u16>],
-    /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to
+    /// Connections of other services to IPv4 addresses with these first bytes stay in the node, and lead to
     /// this service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.
-    pub network: Option<u8>,
+    pub networks: &'static [u8],
     /// Its state machine on the replicated log. A service with one runs on every node.
     pub machine: Option<MachineDefinition>,
     /// The budget that its memory counts against.
@@ -72,7 +72,7 @@ impl Definition {
             routes: &[],
             ports: &[],
             udp_ports: &[],
-            network: None,
+            networks: &[],
             machine: None,
             account: Account::Shared,
             volumes: &[],

@@ -14,6 +14,8 @@ use crate::routing;
 
 /// The first byte of the addresses of containers, which are reached through the links between nodes.
 pub const REPLICA_NETWORK: u8 = 240;
+/// Replaces that byte for a check that only connects, so that the program is not told of the connection.
+pub const REPLICA_CHECK_NETWORK: u8 = 241;
 
 /// The number for a service's name, or for the authority of a region.
 pub fn callee_of(text: &str) -> Callee {

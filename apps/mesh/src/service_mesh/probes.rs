@@ -8,7 +8,7 @@ use base::{Duration, Instant};
 use proxy::{Failure, Fields, Plan, RequestHead, ResponseHead, Target, Wire};
 
 use super::directing::{Purpose, wire_of};
-use super::{Output, Request, ServiceMesh};
+use super::{Output, REPLICA_CHECK_NETWORK, REPLICA_NETWORK, Request, ServiceMesh};
 use crate::config::{Address, HealthCheck, InstanceKey, Name};
 use crate::detector::{ProbeResult, Reason, Ticket};
 use crate::grpc;
@@ -22,6 +22,7 @@ pub(super) struct Probe {
     ticket: Option<Ticket>,
     key: InstanceKey,
     address: Address,
+    only_connects: bool,
     wire: Wire,
     callee: Option<proxy::Callee>,
     /// For a gRPC check: the body of the request until that is taken, and then that of the response.
@@ -33,7 +34,13 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn target(&self) -> Target {
-        Target { address: self.address.socket(), wire: self.wire, callee: self.callee }
+        let mut address = self.address.socket();
+        if let ([REPLICA_NETWORK, high, middle, low], true) =
+            (address.ip().octets(), self.only_connects)
+        {
+            address.set_ip([REPLICA_CHECK_NETWORK, high, middle, low].into());
+        }
+        Target { address, wire: self.wire, callee: self.callee }
     }
 
     pub(super) fn handle_body(&mut self, data: &[u8]) {
@@ -166,6 +173,7 @@ impl ServiceMesh {
             deadline: now + timeout,
             key,
             address,
+            only_connects: head.is_none(),
             wire: if check.grpc { Wire::Http2 } else { wire_of(Some(policy.protocol)) },
             callee: super::identity::callee_at(
                 policy.instance_tls.then(|| super::callee_of(name.as_str())),
@@ -194,6 +202,7 @@ mod tests {
             ticket: None,
             key: InstanceKey(0),
             address: Address::UNRESOLVED,
+            only_connects: false,
             wire: Wire::Http1,
             callee: None,
             body: None,

@@ -42,7 +42,7 @@ impl Clients {
         ticket: impl FnOnce(StreamId) -> Ticket,
     ) -> Result<StreamId, ConnectError> {
         if let IpAddr::V4(ip) = to.ip()
-            && let Some(callee) = SERVICES.iter().find(|it| it.network == Some(ip.octets()[0]))
+            && let Some(callee) = SERVICES.iter().find(|it| it.networks.contains(&ip.octets()[0]))
         {
             self.admit_outgoing(self.local.count())?;
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));

@@ -26,6 +26,11 @@ pub(super) fn resolve(address: SocketAddr) -> Option<(Epoch, u8)> {
     Some((Epoch((rest / LISTENERS) << IP_BITS | low), (rest % LISTENERS) as u8))
 }
 
+/// Whether a connection to this address only checks that the replica's owner answers.
+pub(super) fn is_for_check(address: SocketAddr) -> bool {
+    matches!(address, SocketAddr::V4(it) if it.ip().octets()[0] == mesh::REPLICA_CHECK_NETWORK)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

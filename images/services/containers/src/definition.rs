@@ -121,7 +121,7 @@ pub const DEFINITION: Definition = Definition {
         Route::new("POST", "/v1/containers/NAME/restart", "restart", arguments::of_restart),
         change("POST", "/v1/containers/NAME/scale", "scale"),
     ],
-    network: Some(addresses::REPLICA_NETWORK),
+    networks: &[addresses::REPLICA_NETWORK, mesh::REPLICA_CHECK_NETWORK],
     account: Account::Store("containers"),
     volumes: &[partition::VOLUME],
     locate_volumes: |disk| {

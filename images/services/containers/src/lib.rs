@@ -332,9 +332,8 @@ impl Service for Containers {
             Event::Entropy(entropy) => self.secret = secret_of(entropy),
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),
-            Event::Accepted(stream) => {
-                let target = stream.destination().and_then(addresses::resolve);
-                self.tunnels.handle_accepted(stream.id(), target, &self.scheduler, now);
+            Event::Accepted(it) => {
+                self.tunnels.handle_accepted(it.id(), it.destination(), &self.scheduler, now);
             }
             Event::Slice(slice) => self.handle_slice(slice, now),
             Event::Ready(stream) => self.tunnels.handle_ready(stream.id()),

@@ -39,6 +39,20 @@ fn a_replica_gets_no_clients_while_it_keeps_failing_its_check() {
 }
 
 #[test]
+fn the_checks_of_the_mesh_do_not_reach_a_program_even_on_a_slow_host() {
+    let mut world = World::with_three_nodes();
+    run(&mut world, "web", &server(200, "v1"), json!({}));
+    world.pass_ms(1_500);
+    for _ in 0..40 {
+        world.pause_ms(110);
+        world.step();
+    }
+    world.pass_ms(3_000);
+    assert_eq!(ask(&mut world, "web", 1), ["v1"]);
+    assert_eq!(log(&mut world, "web"), "v1");
+}
+
+#[test]
 fn a_revision_that_exits_at_once_does_not_replace_a_server() {
     let mut world = World::with_containers();
     let settings = json!({ "restart": "on_failure", "update": { "deadline_ms": 2_000 } });

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::net::SocketAddrV4;
+use core::net::{SocketAddr, SocketAddrV4};
 
 use base::limits::SCHED_MIGRATIONS_MAX;
 use base::{Instant, LiteMap, LogIndex, NodeId};
@@ -75,17 +75,23 @@ impl ClientEnds {
     pub(super) fn open(
         &mut self,
         id: StreamId,
-        to: Option<(Epoch, u8)>,
+        address: Option<SocketAddr>,
         state: &State,
         now: Instant,
     ) {
+        let to = address.and_then(addresses::resolve);
         let Some(((origin, listener), route)) = to.zip(to.and_then(|it| route_of(state, it.0)))
         else {
             return self.refused.push(id);
         };
         let route =
             self.announced.get(&origin).copied().filter(|it| it.1 > route.1).unwrap_or(route);
-        self.insert(id, (origin, listener), route, state, End::open(now), now);
+        let mut end = End::open(now);
+        // Its first segment ends it, so it never reaches the program, however slow the network is.
+        if address.is_some_and(addresses::is_for_check) {
+            end.close();
+        }
+        self.insert(id, (origin, listener), route, state, end, now);
     }
 
     /// Adds the client end of a connection that a program has opened, and returns the number of its tunnel.

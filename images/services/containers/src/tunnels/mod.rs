@@ -95,11 +95,11 @@ impl Tunnels {
         self.inbox.push_back((from, message));
     }
 
-    /// The proxy wants to reach the replica with this first epoch.
+    /// The proxy wants to reach the listener at this address.
     pub(super) fn handle_accepted(
         &mut self,
         id: StreamId,
-        target: Option<(Epoch, u8)>,
+        target: Option<core::net::SocketAddr>,
         scheduler: &Scheduler,
         now: Instant,
     ) {

@@ -23,7 +23,8 @@ use crate::spans::{CloseReason, RequestSpan, Spans};
 use crowding::Crowding;
 pub(crate) use moving::MovedEnds;
 
-/// A connection without data reaches the program after this time. The mesh's checks are gone by then.
+/// A connection without data reaches the program after this time. Checks by nodes of release 0.2.0
+/// look like any other connection, but are usually gone by then.
 const SILENT_FOR: Duration = Duration::from_millis(100);
 
 /// The node of a tunnel's client end, and its number there.
