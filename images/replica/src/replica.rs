@@ -132,6 +132,13 @@ pub struct Member {
     leader: Option<NodeId>,
 }
 
+impl Member {
+    fn note_delay(&mut self, delay: base::Duration, now: Instant) {
+        self.raft.note_delay(delay, now);
+        self.links.note_delay(delay, now);
+    }
+}
+
 impl ReplicatedLog {
     /// Creates the log, which starts to read its disk.
     pub fn new(config: Config, store: Store, packets: Pool, started: Instant) -> ReplicatedLog {
@@ -206,10 +213,7 @@ impl ReplicatedLog {
 
     /// See [`RaftNode::note_delay`] and [`Links::note_delay`].
     pub fn note_delay(&mut self, delay: base::Duration, now: Instant) {
-        if let Some(member) = &mut self.member {
-            member.raft.note_delay(delay, now);
-            member.links.note_delay(delay, now);
-        }
+        self.member.iter_mut().for_each(|member| member.note_delay(delay, now));
     }
 
     /// Handles the deadlines that have passed.
@@ -220,8 +224,7 @@ impl ReplicatedLog {
         if let Some(member) = &mut self.member {
             member.links.handle_timeout(now);
             if let Some(due) = member.raft.poll_timeout().filter(|due| *due <= now) {
-                member.raft.note_delay(now.since(due), now);
-                member.links.note_delay(now.since(due), now);
+                member.note_delay(now.since(due), now);
                 member.raft.handle_timeout(now);
             }
             if member.members.poll_timeout(&member.raft).is_some_and(|at| at <= now) {

@@ -416,6 +416,32 @@ fn nodes_that_are_delayed_themselves_wait_longer_before_they_repeat() {
     assert!(frames <= 10, "{frames} frames");
 }
 
+/// A node cannot tell a delay of a second from a restored snapshot, and handshakes cause such delays.
+#[test]
+fn a_busy_node_skips_nonces_at_once_but_keeps_its_handshakes_and_replaces_sessions_later() {
+    for (busy, step) in [1, 2].into_iter().flat_map(|id| (0..6).map(move |step| (id, step))) {
+        let mut wire = Wire { delay_min_ms: 2, ..Wire::new(1) };
+        wire.start(1, 1, &[2], Key::Own);
+        wire.start(2, 1, &[1], Key::Own);
+        wire.run(2 * step);
+        let now = wire.now;
+        wire.of(busy).note_delay(Duration::from_millis(1_100), now);
+        wire.of(busy).renew(Random::predictable(5), now);
+        wire.run(100);
+        let first = wire.sent.len();
+        assert!(wire.beat(busy, 3 - busy).is_some());
+        let counter = *wire.sent[first].last_chunk::<12>().unwrap().first_chunk().unwrap();
+        // Before step 2, node 2 has not responded, so its keys come from the new generator.
+        assert!(u64::from_le_bytes(counter) > 1 << 32 || (busy == 2 && step < 2), "{busy} {step}");
+        let mut handshakes_after = |beats| {
+            (0..beats).for_each(|_| assert!(wire.beat(busy, 3 - busy).is_some()));
+            wire.count(Purpose::Conclusion)
+        };
+        assert_eq!(handshakes_after(2_000), 1, "{busy} {step}");
+        assert!(handshakes_after(1_200) == 2 || (busy == 2 && step < 2), "{busy} {step}");
+    }
+}
+
 #[test]
 fn the_master_key_changes_without_a_loss_and_the_old_one_is_then_refused() {
     let mut wire = Wire::new(1);

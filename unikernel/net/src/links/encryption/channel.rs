@@ -72,6 +72,8 @@ struct Initiating {
     crossed: Option<u32>,
     /// A session that the peer may have, and until when it is asked to ignore the initiation if it does.
     unless: Option<(u32, Instant)>,
+    /// Whether another copy of this machine may have the handshake, and get the same keys from it.
+    is_shared: bool,
 }
 
 impl Initiating {
@@ -81,7 +83,7 @@ impl Initiating {
         message: Vec<u8>,
         now: Instant,
     ) -> Initiating {
-        let (backoff, repeats, crossed, unless) = Default::default();
+        let (backoff, repeats, crossed, unless, is_shared) = Default::default();
         Initiating {
             number,
             handshake,
@@ -92,6 +94,7 @@ impl Initiating {
             repeats,
             crossed,
             unless,
+            is_shared,
         }
     }
 
@@ -111,6 +114,8 @@ struct Responding {
     number: u32,
     handshake: Handshake,
     response: Vec<u8>,
+    /// See [`Initiating::is_shared`].
+    is_shared: bool,
 }
 
 /// What was sent since the peer was last heard.
@@ -376,7 +381,7 @@ impl Channel {
                 .map_err(|_| FrameError::Forged)?;
         let response = handshake.respond(&own.key, own.life.to_bytes());
         own.send(self.peer, Purpose::Response, number, &response);
-        self.responding = Some(Responding { number, handshake, response });
+        self.responding = Some(Responding { number, handshake, response, is_shared: false });
         Ok(Received::Hearsay)
     }
 
@@ -389,7 +394,7 @@ impl Channel {
         now: Instant,
     ) -> Result<Received, FrameError> {
         let awaited = self.initiating.as_mut().filter(|it| it.number == number);
-        let Some(handshake) = awaited.and_then(|it| it.handshake.as_mut()) else {
+        let Some(Initiating { handshake: Some(handshake), is_shared, .. }) = awaited else {
             self.session(Some(number)).ok_or(FrameError::Session)?.check_repeat(message)?;
             return Ok(Received::Hearsay);
         };
@@ -399,7 +404,11 @@ impl Channel {
         own.spend(now)?;
         let concluded = handshake.conclude(&own.key, own.life.to_bytes(), message);
         let (keys, conclusion) = concluded.map_err(|_| FrameError::Forged)?;
-        self.add(Session::new(number, keys, message, now));
+        let mut session = Session::new(number, keys, message, now);
+        if *is_shared {
+            session.skip(own, now);
+        }
+        self.add(session);
         self.initiating
             .insert(Initiating::new(number, None, conclusion, now))
             .send(self.peer, own, now);
@@ -421,9 +430,13 @@ impl Channel {
             return Ok(Received::Hearsay);
         };
         own.spend(now)?;
-        let keys = it.handshake.finish(&own.key, message);
+        let (keys, is_shared) = (it.handshake.finish(&own.key, message), it.is_shared);
         self.responding.take_if(|it| keys.is_ok() || it.handshake.is_spoilt());
-        self.add(Session::new(number, keys.map_err(|_| FrameError::Forged)?, message, now));
+        let mut session = Session::new(number, keys.map_err(|_| FrameError::Forged)?, message, now);
+        if is_shared {
+            session.skip(own, now);
+        }
+        self.add(session);
         self.note_heard(number, now);
         self.confirm(number, own);
         Ok(Received::Proof)
@@ -452,9 +465,14 @@ impl Channel {
         was_open && !self.is_open()
     }
 
-    /// Stops using what another copy of this machine may have used.
+    /// Avoids the nonces that another copy of this machine may use.
     pub(super) fn renew(&mut self, own: &mut Own, now: Instant) {
-        (self.initiating, self.responding) = (None, None);
-        self.keep_sessions(|it| it.skip(own.random.number() as u64, now));
+        // The peer ignores a handshake that another copy has finished. On a busy host, there is hardly one.
+        if !own.is_busy(now) {
+            (self.initiating, self.responding) = (None, None);
+        }
+        self.initiating.iter_mut().for_each(|it| it.is_shared = true);
+        self.responding.iter_mut().for_each(|it| it.is_shared = true);
+        self.keep_sessions(|it| it.skip(own, now));
     }
 }

@@ -41,6 +41,11 @@ impl Own {
         self.backoff.extra()
     }
 
+    /// Whether the machine has recently been delayed.
+    pub(super) fn is_busy(&mut self, now: Instant) -> bool {
+        self.backoff(now) > Duration::ZERO
+    }
+
     /// Whether more than `timeout` and the backoff have passed since `start`.
     #[inline]
     pub(super) fn has_waited(&mut self, start: Instant, timeout: Duration, now: Instant) -> bool {

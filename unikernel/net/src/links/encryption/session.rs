@@ -5,6 +5,7 @@ use crypto::{Cipher, Established, KeyName, TAG_BYTES};
 use wire::FrameError;
 use wire::sealed::{NUMBER_BYTES, PREFIX_BYTES, Parts, TRAILER_BYTES};
 
+use super::own::Own;
 use crate::links::Life;
 
 /// A session is old after this time.
@@ -15,6 +16,8 @@ const GRACE_MIN: Duration = Duration::from_secs(1);
 const GRACE_MAX: Duration = Duration::from_secs(30);
 /// See [`Session::skip`]. It takes 128 of the longest skips to use up a session.
 const SKIP_MAX: u64 = 1 << 56;
+/// On a busy host, a session is old so long after a skip.
+const OLD_AFTER_SKIP: Duration = Duration::from_secs(120);
 const COUNTER_MAX: u64 = 1 << 63;
 /// A frame may be overtaken by 64 times as many others, less one word: urgent frames pass a queue of others.
 const WINDOW_WORDS: usize = 16;
@@ -69,11 +72,14 @@ impl Session {
         now >= self.old_at
     }
 
-    /// Another copy of this machine may have used the next nonces. So the counter skips a `random` number of
+    /// Another copy of this machine may have used the next nonces. So the counter skips a random number of
     /// them, which interrupts nothing, and the session is old. Returns whether it is still of use.
-    pub(super) fn skip(&mut self, random: u64, now: Instant) -> bool {
-        self.counter += random % SKIP_MAX;
-        self.old_at = now;
+    ///
+    /// A busy host looks like a restored snapshot, again and again. Handshakes would make it busier still,
+    /// so there the session gets old later.
+    pub(super) fn skip(&mut self, own: &mut Own, now: Instant) -> bool {
+        self.counter += own.random.number() as u64 % SKIP_MAX;
+        self.old_at = self.old_at.min(if own.is_busy(now) { now + OLD_AFTER_SKIP } else { now });
         self.counter < COUNTER_MAX
     }
 
