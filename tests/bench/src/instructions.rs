@@ -1,4 +1,4 @@
-//! Instructions per write and per ledger entry, counted by QEMU. A comparison with another image shows the
+//! Instructions per ping, write and ledger entry, counted by QEMU. A comparison with another image shows the
 //! cost of a change. It needs a quiet host: slow clients make the node wait, and its batches smaller.
 
 use std::path::Path;
@@ -25,6 +25,7 @@ const VALUE: &str = "0123456789abcdef";
 /// Instructions per operation.
 #[derive(Clone, Copy, Debug)]
 struct Costs {
+    ping: f64,
     set: f64,
     entry: f64,
 }
@@ -33,21 +34,23 @@ struct Costs {
 pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let commands = args.choose(20_000, 200_000);
     figures.condition(
-            "load",
-            format!(
-                "one node, {commands} SETs of {} bytes and {} ledger entries, {CONNECTIONS} connections, \
-                 {PIPELINE} in flight on each",
-                VALUE.len(),
-                commands / 4
-            ),
-        );
+        "load",
+        format!(
+            "one node, {commands} PINGs, as many SETs of {} bytes and {} ledger entries, \
+                 {CONNECTIONS} connections, {PIPELINE} in flight on each",
+            VALUE.len(),
+            commands / 4
+        ),
+    );
     let own = costs(None, commands)?;
+    figures.add("instructions_per_ping", own.ping, "");
     figures.add("instructions_per_set", own.set, "");
     figures.add("instructions_per_ledger_entry", own.entry, "");
     measure_tracing(figures, args)?;
     let Some(image) = &args.against else { return Ok(()) };
     figures.condition("other image", image.display());
     let other = costs(Some(image), commands)?;
+    figures.add("other_instructions_per_ping", other.ping, "");
     figures.add("other_instructions_per_set", other.set, "");
     figures.add("other_instructions_per_ledger_entry", other.entry, "");
     let more = |own: f64, other: f64| (own / other - 1.0) * 100.0;
@@ -94,7 +97,8 @@ fn costs(image: Option<&Path>, commands: usize) -> Result<Costs> {
     let set = smallest(|| count(&cluster, commands / REPEATS, set))?;
     count(&cluster, commands / 100, append)?;
     let entry = smallest(|| count(&cluster, commands / 4 / REPEATS, append))?;
-    Ok(Costs { set, entry })
+    let ping = smallest(|| count(&cluster, commands / REPEATS, |_| redis::cmd("PING")))?;
+    Ok(Costs { ping, set, entry })
 }
 
 /// The smallest of several measurements. Slow clients can only add to it: the clock goes on while the node

@@ -34,7 +34,7 @@ const fn part(
     Part { name, rounds, conditions, measure }
 }
 
-pub const PARTS: [Part; 8] = [
+pub const PARTS: [Part; 9] = [
     part(
         "store",
         5,
@@ -53,6 +53,7 @@ pub const PARTS: [Part; 8] = [
     part("containers", 3, containers, "1 node of 256 MiB; one run of each program"),
     part("network", 5, network, "1 node; 64 PINGs in flight on 8 connections; GETs of 256 KiB"),
     part("large", 3, large, "32 nodes; 'up' until all are healthy; idle for 10 s"),
+    part("consensus", 3, consensus, "32 nodes; 9 leaders killed; then 40 single entries"),
 ];
 
 const CONNECTIONS: usize = 64;
@@ -167,4 +168,16 @@ fn large(image: &Path) -> Result<Vec<Sample>> {
     machines::wait_until_healthy(&cluster)?;
     let up_s = started.elapsed().as_secs_f64();
     Ok(vec![("up_32_nodes_s", "s", up_s), ("idle_32_nodes_percent", "%", idle_percent(10)?)])
+}
+
+/// The limits for 32 nodes depend on the host, so only another image shows whether a miss is this one's.
+fn consensus(image: &Path) -> Result<Vec<Sample>> {
+    let cluster = machines::boot(NAME, &options(image, 32))?;
+    machines::wait_until_healthy(&cluster)?;
+    let failovers = machines::failovers(&cluster, 9)?;
+    Ok(vec![
+        ("election_32_p50_ms", "ms", median(&failovers.elections_ms)),
+        ("failover_32_p50_ms", "ms", median(&failovers.spans_ms)),
+        ("ledger_32_p50_ms", "ms", median(&bft::spans(&cluster, [2, 3, 4], 40)?)),
+    ])
 }
