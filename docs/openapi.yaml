@@ -1371,6 +1371,7 @@ components:
         damage: {type: string, nullable: true}
         same_number: {type: string, nullable: true}
         snapshot: {type: string, nullable: true}
+        unix_seconds: {type: integer}
         clock_skew: {type: string, nullable: true}
         peers: {type: array, items: {$ref: "#/components/schemas/Peer"}}
     Peer:

@@ -51,6 +51,7 @@ pub use hardware::Hardware;
 pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
+pub use reports::clock_difference;
 pub use service::{BootDisk, Identity, Nic, Stop};
 pub use settings::{
     Access, DNS_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls,

@@ -103,7 +103,7 @@ pub(crate) fn numbered_log(log: &LogBuffer, caller: &Caller, after: u64, count: 
 }
 
 /// How far a clock is from another, such as `400 days ahead` or `25 s behind`.
-pub(crate) fn clock_difference(ahead_ms: i64) -> alloc::string::String {
+pub fn clock_difference(ahead_ms: i64) -> alloc::string::String {
     let seconds = ahead_ms.unsigned_abs().saturating_add(500) / 1_000;
     let units = [(86_400, "days"), (3_600, "hours"), (60, "min")];
     let (length, unit) = units.into_iter().find(|unit| seconds >= 2 * unit.0).unwrap_or((1, "s"));

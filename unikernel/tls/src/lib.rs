@@ -40,14 +40,14 @@ impl Error {
         matches!(self.0, rustls::Error::InvalidCertificate(_))
     }
 
-    fn advice(&self) -> &'static str {
+    /// Whether the peer's certificate has expired or is not valid yet, which no other authority would change.
+    pub fn is_wrong_date(&self) -> bool {
         use rustls::CertificateError::{Expired, NotValidYet};
-        match self.0 {
-            rustls::Error::InvalidCertificate(Expired | NotValidYet) => {
-                "; compare the dates of both sides"
-            }
-            _ => "",
-        }
+        matches!(self.0, rustls::Error::InvalidCertificate(Expired | NotValidYet))
+    }
+
+    fn advice(&self) -> &'static str {
+        if self.is_wrong_date() { "; compare the dates of both sides" } else { "" }
     }
 }
 

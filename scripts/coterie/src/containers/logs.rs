@@ -85,7 +85,7 @@ fn fetch(
     path.extend(replica.number.map(|number| format!("&replica={number}")));
     path.extend(is_previous.then_some("&previous=true"));
     let response = client::agent(REPLY_TIMEOUT).get(format!("http://{address}{path}")).call();
-    let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
+    let (head, mut body) = response.map_err(client::explain)?.into_parts();
     let bytes = body.read_to_vec()?;
     if !head.status.is_success() {
         return Err(refusal(&String::from_utf8_lossy(&bytes)));

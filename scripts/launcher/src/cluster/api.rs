@@ -50,6 +50,17 @@ pub fn ask_and_wait(
     Nodes::find(description)?.send_as(body.is_some(), request)
 }
 
+/// Sends a `GET` for a document that is not JSON. The answer has it as a string.
+///
+/// # Errors
+/// If no node serves it.
+pub(super) fn ask_for_text(description: &Description, path: &str) -> anyhow::Result<Answer> {
+    Nodes::find(description)?.send_as(false, |port| {
+        let (status, text) = client::request(port, path, None, REPLY_TIMEOUT)?;
+        Ok((status, if status == 200 { Value::from(text).to_string() } else { text }))
+    })
+}
+
 /// Sends a request that changes something to the HTTP port of one node after the other, until one serves it.
 ///
 /// # Errors

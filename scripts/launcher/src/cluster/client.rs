@@ -170,7 +170,7 @@ pub fn exchange(
         "GET" | "DELETE" => agent.run(request.body(())?),
         _ => agent.run(request.body("")?),
     };
-    let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
+    let (head, mut body) = response.map_err(explain)?.into_parts();
     Ok(Response::from_parts(head, body.read_to_vec()?))
 }
 
@@ -205,6 +205,15 @@ pub fn agent(timeout: Duration) -> ureq::Agent {
     ureq::Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
+/// Says why a request has no response. A node whose certificate was refused has answered, and never got the
+/// request.
+pub fn explain(error: ureq::Error) -> anyhow::Error {
+    match encrypted::cause(&error).filter(|it| it.is_distrust()) {
+        Some(refusal) => refusal.clone().into(),
+        None => anyhow::Error::new(error).context("no answer on the node's HTTP port"),
+    }
+}
+
 /// Reads a response.
 ///
 /// # Errors
@@ -212,7 +221,7 @@ pub fn agent(timeout: Duration) -> ureq::Agent {
 pub fn status_and_text(
     response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
 ) -> anyhow::Result<(u16, String)> {
-    let response = response.context("no answer on the node's HTTP port")?;
+    let response = response.map_err(explain)?;
     Ok((response.status().as_u16(), response.into_body().read_to_string()?))
 }
 

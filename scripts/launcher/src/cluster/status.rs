@@ -261,7 +261,7 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     let reasons = unwell.map(|status| status.health.sentence(status.node) + "\n");
     align(&rows)
         + &reasons.chain(nodes.iter().filter_map(warnings)).collect::<String>()
-        + &clock_warning(nodes).unwrap_or_default()
+        + &clock_warning(nodes, crate::clock::since_1970().as_secs()).unwrap_or_default()
         + &super::link_keys::warning(nodes).unwrap_or_default()
 }
 
@@ -271,10 +271,23 @@ fn warnings(status: &NodeStatus) -> Option<String> {
     Some(texts.map(|text| format!("warning: node {}: {text}\n", status.node)).collect())
 }
 
-/// What the leader says about wall clocks that disagree, as a line.
-fn clock_warning(nodes: &[NodeStatus]) -> Option<String> {
+/// A smaller difference between dates may be the time that the slowest node has taken to answer.
+const DATE_ERROR_MAX_S: u64 = 60;
+
+/// A line about wall clocks that disagree. If most of them are wrong, the leader blames those that are right,
+/// so the cluster's date is first compared with `own_s`, this computer's in seconds since 1970.
+fn clock_warning(nodes: &[NodeStatus], own_s: u64) -> Option<String> {
     let leader = leader(nodes)?;
     let raft = nodes.iter().find(|status| status.node == leader)?.raft.as_ref()?;
+    let date = raft["unix_seconds"].as_i64();
+    let ahead_s = date.map_or(0, |date| date.saturating_sub_unsigned(own_s));
+    if ahead_s.unsigned_abs() > DATE_ERROR_MAX_S {
+        return Some(format!(
+            "warning: by this computer's clock, the cluster's date is {}, so clients may refuse its \
+             certificates: check the clocks here and on the nodes' hosts\n",
+            node::clock_difference(ahead_s.saturating_mul(1_000))
+        ));
+    }
     Some(format!("warning: {}: set the clock of its host\n", raft["clock_skew"].as_str()?))
 }
 
@@ -305,5 +318,25 @@ mod tests {
         let end =
             "127.0.0.1:10101  healthy\nwarning: node 1: a is full\nwarning: node 1: b is full\n";
         assert!(table.ends_with(end), "{table}");
+    }
+
+    #[test]
+    fn a_wrong_date_of_the_cluster_is_not_blamed_on_a_node_that_disagrees() {
+        for (date, expected) in [
+            (None, "node 3"),
+            (Some(940), "node 3"),
+            (Some(1_060), "node 3"),
+            (Some(939), "date is 61 s behind"),
+            (Some(1_061), "date is 61 s ahead"),
+            (Some(i64::MAX), "days ahead"),
+            (Some(i64::MIN), "days behind"),
+        ] {
+            let raft = json!({ "leader": 1, "clock_skew": "node 3", "unix_seconds": date });
+            let (health, raft) = (Health::of_raft(&raft), Some(raft));
+            let status =
+                NodeStatus { node: 1, state: "running", pid: None, reason: None, raft, health };
+            let warning = clock_warning(&[status], 1_000).unwrap();
+            assert!(warning.contains(expected), "{date:?}: {warning}");
+        }
     }
 }

@@ -6,14 +6,13 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use anyhow::Context;
 use security::Authorities;
 use tls::Certificate;
 
 use super::master_key::{self, MasterKey};
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, console, machine, remote};
+use super::{api, console, containers, machine, remote};
 use crate::{file, image, script};
 
 /// The file, in a cluster's folder.
@@ -67,12 +66,8 @@ pub fn fetch(description: &Description) -> anyhow::Result<Vec<Certificate>> {
         });
     }
     let is_blind = anchors().is_empty();
-    let ports = super::api::ports(description)?;
-    let mut answers = ports.iter().map(|port| client::text(*port, "/v1/security/ca"));
-    let first = answers.next().context("there are no nodes")?;
-    let pem = first.or_else(|error| answers.find_map(Result::ok).ok_or(error));
-    let pem = pem.map_err(|error| super::containers::refusal(&format!("{error:#}")))?;
-    let found = Certificate::parse_all(pem.as_bytes())?;
+    let pem = containers::document(api::ask_for_text(description, "/v1/security/ca")?)?;
+    let found = Certificate::parse_all(pem.as_str().unwrap_or_default().as_bytes())?;
     if is_blind {
         eprintln!(
             "warning: trusting the certificate authority sha256:{}, which came in clear; on a network that \
@@ -112,7 +107,9 @@ fn too_old() -> anyhow::Error {
 /// A node has asked for TLS, or has shown an unknown authority: the cluster was changed by other means.
 /// Returns whether there is something new to try.
 pub(super) fn repair() -> bool {
-    let is_new = |found: &Vec<Certificate>| found.iter().any(|it| !anchors().contains(it));
+    // The threads that ask the other nodes may learn them meanwhile.
+    let known = anchors();
+    let is_new = |found: &Vec<Certificate>| found.iter().any(|it| !known.contains(it));
     let found = remote::current().is_none().then(from_serial).and_then(Result::ok).filter(is_new);
     found.is_some_and(|found| remember(&found).is_ok())
 }

@@ -1,4 +1,4 @@
-//! Times to live, when a host has a wrong date and when all machines are suspended.
+//! Times to live and certificates, when hosts have a wrong date and when all machines are suspended.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -74,6 +74,26 @@ pub fn wrong_date(world: &mut World) -> Result<()> {
     cluster.control("start", 3)?;
     wait::until("the warning ends", WITHIN, || Ok(cluster.raft(1)?["clock_skew"].is_null()))?;
     Ok(())
+}
+
+/// Most hosts have a wrong date, and so have the certificates. `status` says so, also once the cluster is
+/// locked, and it recovers with the clocks.
+pub fn wrong_majority(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    let shows = |text| wait::retry(text, WITHIN, || cluster.prints(&["status"], &[text]));
+    cluster.control_each("kill", &[2, 3])?;
+    cluster.fails(&["key", "rotate"], &["no node can serve the request", "majority"])?;
+    [2, 3].into_iter().try_for_each(|node| start_ahead(&cluster, node))?;
+    shows("the cluster's date is 400 days ahead")?;
+    cluster.fails(&["secure", "--force"], &["compare the dates"])?;
+    cluster.shell(1, "security lock")?;
+    shows("compare the dates")?;
+    cluster.control_each("kill", &[2, 3])?;
+    cluster.run(&["up"])?;
+    wait::until("all nodes are healthy, without a warning", WITHIN, || {
+        let status = cluster.run(&["status"])?;
+        Ok(status.matches("healthy").count() == NODES.len() && !status.contains("warning"))
+    })
 }
 
 /// All machines are suspended for 25 s. Then a client takes a lock of 20 s, and a node restarts and leads.

@@ -187,6 +187,7 @@ pub const ALL: &[Test] = &[
     full("clock", 60, clock::rate),
     full("one-core", 240, crowded::one_core),
     full("wrong-date", 90, expiry::wrong_date),
+    full("wrong-majority", 120, expiry::wrong_majority),
     full("suspended", 120, expiry::suspended),
     default("serves", 40, serves::every_node),
     default("tutorial", 120, tutorial::works),

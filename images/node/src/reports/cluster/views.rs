@@ -48,13 +48,14 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))
         .with("warnings", warnings(view))
+        .with("unix_seconds", view.unix_seconds)
         .with("peers", peers)
 }
 
-/// What the node has run out of lately, on one line; null if nothing.
 /// The owner must renew certificates of another authority, and is warned this long before they expire.
 const EXPIRY_WARNING_DAYS: u64 = 30;
 
+/// What the node has run out of lately, and the certificates that expire, on one line; null if nothing.
 fn warnings(view: &View<'_>) -> Option<Value> {
     let mut texts = Vec::from_iter(view.shortages.warnings(view.now).map(|(_, text)| text.into()));
     for certificate in &view.security.certificates {

@@ -86,10 +86,15 @@ impl<S: Read + Write> Write for Encrypted<S> {
     }
 }
 
+/// The cause of a failed request, if that is TLS.
+pub(super) fn cause(error: &ureq::Error) -> Option<&tls::Error> {
+    let ureq::Error::Io(error) = error else { return None };
+    error.get_ref()?.downcast_ref()
+}
+
 /// Whether a request has failed because the node's authority is unknown.
 pub(super) fn is_distrust(error: &ureq::Error) -> bool {
-    let ureq::Error::Io(error) = error else { return false };
-    error.get_ref().and_then(|it| it.downcast_ref()).is_some_and(tls::Error::is_distrust)
+    cause(error).is_some_and(|it| it.is_distrust() && !it.is_wrong_date())
 }
 
 /// Encrypts new connections if the cluster's authority is known. Nodes take both on one port.
