@@ -271,6 +271,13 @@ impl Channel {
         true
     }
 
+    /// That frame was only an acknowledgement. It gets no answer, so silence after it means nothing.
+    pub(super) fn expect_no_answer(&mut self) {
+        if let Silence::TrafficSince(_) = self.silence {
+            self.silence = Silence::Nothing;
+        }
+    }
+
     fn session(&mut self, number: Option<u32>) -> Option<&mut Session> {
         self.sessions.iter_mut().find(|it| Some(it.number) == number)
     }

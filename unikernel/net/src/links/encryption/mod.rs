@@ -14,7 +14,7 @@ use base::{Duration, Instant, LiteMap, NodeId, limits};
 use crypto::{LinkKey, Random};
 use pool::{Frame, Pool};
 use wire::sealed::{self, PREFIX_BYTES, Parts, TRAILER_BYTES};
-use wire::{FrameError, Repr};
+use wire::{FrameError, Kind, Repr};
 
 use super::{Config, Life, Links, frame};
 use channel::{Channel, Received};
@@ -290,6 +290,9 @@ impl Links {
         let it = self.encryption.as_deref_mut().expect("the node has a key");
         let channel = it.channels.get_mut(&repr.destination).expect("each link has a channel");
         channel.seal(&it.own, frame::fill(&mut frame, repr, content, TRAILER_BYTES));
+        if matches!(repr.kind, Kind::Acknowledgement) {
+            channel.expect_no_answer();
+        }
         frame
     }
 
