@@ -241,8 +241,9 @@ pub fn rotation(world: &mut World) -> Result<()> {
         user.anchors.truncate(1);
     }
     cluster.control("start", 5)?;
-    wait::retry("node 5 has the new authority", ELECTION_WITHIN, || {
-        user.connect(cluster.resp_port(5), ELECTION_WITHIN)
+    // The new authority alone only shows that it has applied the first step. A write comes after both.
+    wait::retry("node 5 has the new authority, and has caught up", ELECTION_WITHIN, || {
+        user.connect(cluster.resp_port(5), ELECTION_WITHIN)?.call("SET shop:a 1")
     })?;
     ensure!(
         old.connect(cluster.resp_port(5), ELECTION_WITHIN).is_err(),
