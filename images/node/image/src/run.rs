@@ -93,7 +93,10 @@ pub fn run<T: Transport>(
         let sent = give_output(&node, devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
-        burst = if took > ITERATION_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
+        // Handshakes have a limit of their own. With fewer frames they would take as long, and those of
+        // other nodes would wait in the ring behind the clients'.
+        let has_taken_too_much = took > ITERATION_MAX && !node.has_shaken_hands_since(began);
+        burst = if has_taken_too_much { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_iteration((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(devices) {
             check_at = now + CHECK_EVERY;
