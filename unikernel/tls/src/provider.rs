@@ -21,27 +21,38 @@ use rustls::{
     CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
     Tls13CipherSuite, sign,
 };
-use spin::Mutex;
 
 use crate::Key;
 use crate::records::Algorithm;
 
-/// rustls wants one static generator, while each node of a simulation must have its own. So a handshake lends
-/// its generator for the time of a call.
-static LENT: Mutex<Option<Random>> = Mutex::new(None);
-static LENDER: Mutex<()> = Mutex::new(());
-
-/// Runs a step of a handshake.
+/// Runs a step of a handshake. rustls wants one static generator, while each node of a simulation must have
+/// its own. So a handshake lends its generator for the time of a call.
 pub(crate) fn with_random<T>(random: &mut Random, step: impl FnOnce() -> T) -> T {
-    let _turn = LENDER.lock();
-    *LENT.lock() = Some(random.fork());
+    with_lent(|lent| *lent = Some(random.fork()));
     let result = step();
-    *LENT.lock() = None;
+    with_lent(|lent| *lent = None);
     result
 }
 
 fn draw() -> Result<[u8; KEY_BYTES], GetRandomFailed> {
-    LENT.lock().as_mut().map(Random::bytes).ok_or(GetRandomFailed)
+    with_lent(|lent| lent.as_mut().map(Random::bytes)).ok_or(GetRandomFailed)
+}
+
+/// On a host, many threads shake hands at once, and none may wait for one that has been preempted.
+#[cfg(unix)]
+fn with_lent<T>(action: impl FnOnce(&mut Option<Random>) -> T) -> T {
+    extern crate std;
+    use core::cell::RefCell;
+
+    std::thread_local!(static LENT: RefCell<Option<Random>> = const { RefCell::new(None) });
+    LENT.with_borrow_mut(action)
+}
+
+/// A node has one thread.
+#[cfg(not(unix))]
+fn with_lent<T>(action: impl FnOnce(&mut Option<Random>) -> T) -> T {
+    static LENT: spin::Mutex<Option<Random>> = spin::Mutex::new(None);
+    action(&mut LENT.lock())
 }
 
 /// ChaCha20 comes first: without AES instructions it is three times as fast. RFC 8446 requires AES-128-GCM
@@ -246,5 +257,25 @@ impl SignatureVerificationAlgorithm for Ecdsa {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         alg_id::ECDSA_SHA256
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_handshake_neither_waits_for_another_thread_nor_takes_its_generator() {
+        let random = |seed| Random::new([seed; KEY_BYTES]);
+        let alone = move |seed| with_random(&mut random(seed), || draw().unwrap());
+        let (sender, receiver) = mpsc::channel();
+        let together = with_random(&mut random(1), || {
+            std::thread::spawn(move || sender.send(alone(2)));
+            [receiver.recv_timeout(Duration::from_secs(20)).unwrap(), draw().unwrap()]
+        });
+        assert_eq!(together, [2, 1].map(alone));
     }
 }
