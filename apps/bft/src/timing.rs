@@ -65,7 +65,11 @@ impl BftNode {
     pub(crate) fn view_timeout(&self) -> Duration {
         let doublings = self.failed_views.saturating_sub(1);
         let factor = 1 << doublings.min(limits::BFT_TIMEOUT_DOUBLINGS_MAX);
-        self.config.progress_timeout.times(factor) + self.backoff.extra().times(3)
+        let backoffs = match self.counters.executed {
+            0 => limits::BFT_COLD_VIEW_BACKOFFS,
+            _ => limits::BFT_VIEW_BACKOFFS,
+        };
+        (self.config.progress_timeout + self.backoff.extra().times(backoffs)).times(factor)
     }
 
     /// The interval at which unanswered messages are sent again.

@@ -245,3 +245,31 @@ fn a_bare_quorum_goes_on_and_on() {
     }
     assert!(is_everywhere(&cluster, 0));
 }
+
+/// The seconds for which each of the first three views lasts, if their primaries are dead and the other
+/// replicas run once a second.
+fn views_on_a_busy_host(has_decided: bool) -> [u64; 3] {
+    let mut cluster = Cluster::new(10, 1, Network::calm());
+    if has_decided {
+        cluster.submit(9);
+        cluster.expect_everything(Duration::from_secs(1));
+    }
+    (0..3).for_each(|index| cluster.crash(index));
+    cluster.submit(9);
+    let mut seconds = [0; 3];
+    for _ in 0..60 {
+        cluster.run(Duration::from_millis(100));
+        cluster.now += Duration::from_millis(900);
+        let Some(lasted) = seconds.get_mut(cluster.node(9).status().view.0 as usize) else { break };
+        *lasted += 1;
+    }
+    cluster.expect_everything(Duration::from_secs(5));
+    seconds
+}
+
+#[test]
+fn a_busy_host_gets_more_time_for_the_first_decision_and_after_each_failed_view() {
+    let [warm, cold] = [true, false].map(views_on_a_busy_host);
+    assert!(matches!(warm, [4..=5, 4..=6, 8..=9]), "{warm:?}");
+    assert!(matches!(cold, [10..=11, 10..=12, 20..=21]), "{cold:?}");
+}
