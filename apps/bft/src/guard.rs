@@ -26,10 +26,15 @@ impl Guard {
         Guard { accounts: vec![Account::default(); replicas], began: now }
     }
 
-    /// Resets the counters after each interval.
+    /// Resets the counters after each interval. A peer that was muted for invalid signatures is muted again
+    /// by the next one.
     pub(crate) fn note_time(&mut self, now: Instant) {
         if now.since(self.began) >= Duration::from_millis(limits::BFT_ALLOWANCE_EVERY_MS) {
-            self.accounts.fill(Account::default());
+            for account in &mut self.accounts {
+                let most = limits::BFT_BAD_SIGNATURES_MAX;
+                let bad_signatures = if account.bad_signatures >= most { most - 1 } else { 0 };
+                *account = Account { bad_signatures, ..Account::default() };
+            }
             self.began = now;
         }
     }
@@ -82,6 +87,18 @@ mod tests {
         assert_eq!(answered, limits::BFT_ANSWERS_MAX as usize);
         guard.note_time(start + Duration::from_millis(limits::BFT_ALLOWANCE_EVERY_MS));
         assert!(!guard.is_muted(0) && guard.may_answer(1));
+    }
+
+    #[test]
+    fn a_flood_costs_one_check_per_interval_until_it_pauses() {
+        let most = limits::BFT_BAD_SIGNATURES_MAX;
+        let (mut guard, mut now) = (Guard::new(1, Instant::ORIGIN), Instant::ORIGIN);
+        for (bad, is_muted) in [(most, true), (1, true), (1, true), (0, false), (most - 1, false)] {
+            now += Duration::from_millis(limits::BFT_ALLOWANCE_EVERY_MS);
+            guard.note_time(now);
+            (0..bad).for_each(|_| guard.note_bad_signature(0));
+            assert_eq!(guard.is_muted(0), is_muted);
+        }
     }
 
     #[test]
