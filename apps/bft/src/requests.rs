@@ -115,6 +115,19 @@ impl Requests {
         askers
     }
 
+    /// A batch is about to be executed. This replica's requests that are queued behind it are waiting for
+    /// their turn, and copies for all would only slow a busy group down. So their delay starts again, up to
+    /// a limit. A request that was passed over is relayed as usual.
+    pub(crate) fn defer_relays(&mut self, batch: &Batch, own: usize, now: Instant) {
+        let positions = batch.digests().iter().filter_map(|digest| self.positions.get(digest));
+        let Some(last) = positions.filter(|it| self.queue[*it].from == own).max() else { return };
+        let delay = self.relay_after[0];
+        for (_, pending) in self.queue.range_mut(last + 1..).filter(|(_, it)| it.from == own) {
+            let latest = pending.since + delay.times(limits::BFT_STARVATION_FACTOR);
+            pending.relay_at = pending.relay_at.max(latest.min(now + delay));
+        }
+    }
+
     /// Removes the requests of an executed batch.
     pub(crate) fn note_executed(&mut self, batch: &Batch, sequence: Sequence) {
         for digest in batch.digests() {
@@ -249,6 +262,25 @@ impl Requests {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_in_a_moving_queue_are_relayed_later_unless_they_were_passed_over() {
+        let mut requests = Requests::new(4, [250, 5_000].map(Duration::from_millis));
+        let (request, at) = (|number: u8| Bytes::from(vec![number]), Instant::from_millis);
+        for (number, from) in [(0, 0), (1, 0), (2, 3), (3, 0), (4, 0)] {
+            requests.add(request(number), from, 0, at(0)).unwrap();
+        }
+        let mut execute = |number, ms| {
+            let batch = Batch::new(vec![request(number)]);
+            requests.defer_relays(&batch, 0, at(ms));
+            requests.note_executed(&batch, Sequence(ms));
+            requests.relay_due().unwrap()
+        };
+        assert_eq!(execute(1, 100), at(250), "the first was passed over");
+        assert_eq!(execute(0, 200), at(450));
+        assert_eq!(execute(2, 400), at(450), "another replica's request does not count");
+        assert_eq!(execute(3, 900), at(1_000));
+    }
 
     /// A replica with the maximum number of requests does not make another wait for all of them.
     #[test]
