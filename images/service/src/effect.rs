@@ -26,6 +26,8 @@ pub enum Effect {
     Defer(RequestId),
     /// Send this to the same service on another node. It may be lost.
     Send(NodeId, Delivery, Bytes),
+    /// This node misbehaves. For a moment, most of its frames are dropped unread, whatever they are for.
+    Throttle(NodeId),
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and the
     /// outcome follows within three seconds. Commands of one node are executed in the order of their
     /// proposals.

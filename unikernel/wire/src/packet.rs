@@ -90,7 +90,7 @@ pub enum FrameError {
     /// It was received before, or is too old to tell.
     #[error("replayed")]
     Replayed,
-    /// It belongs to a handshake, and there are too many of them.
+    /// It belongs to a handshake, and there are too many of them; or its source floods this node.
     #[error("throttled")]
     Throttled,
 }

@@ -82,6 +82,7 @@ impl Node {
                 };
                 self.replica.send_for(service.messages, to, lane, content, now);
             }
+            Effect::Throttle(peer) => self.replica.throttle(peer, now),
             Effect::Propose(ticket, command) => self.propose_for(service, ticket, command, now),
             Effect::Read(ticket) => self.read_for(service, ticket, now),
             Effect::Execute(Owner::Request(id), command) => self.execute_for(id, *command, now),

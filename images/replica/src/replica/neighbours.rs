@@ -92,6 +92,11 @@ impl ReplicatedLog {
         let _ = member.links.send(to, service, lane, trace, content, now);
     }
 
+    /// See [`net::links::Links::throttle`].
+    pub fn throttle(&mut self, peer: NodeId, now: Instant) {
+        self.member.iter_mut().for_each(|member| member.links.throttle(peer, now));
+    }
+
     /// Sends a message without acknowledgement or flow control, as fast as the NIC accepts it.
     pub fn send_datagram(&mut self, service: ServiceId, to: NodeId, content: Bytes) {
         let Some(member) = &mut self.member else { return };

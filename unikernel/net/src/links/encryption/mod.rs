@@ -6,6 +6,7 @@
 
 mod channel;
 mod own;
+mod rations;
 mod session;
 
 use alloc::boxed::Box;
@@ -19,6 +20,7 @@ use wire::{FrameError, Kind, Repr};
 use super::{Config, Life, Links, frame};
 use channel::{Channel, Received};
 use own::Own;
+use rations::Rations;
 
 const CHANNELS_MAX: usize = limits::CLUSTER_NODES_MAX + limits::LINK_GUESTS_MAX;
 /// After a change of the key, the handshakes with different peers begin this far apart.
@@ -63,6 +65,7 @@ pub(super) struct Encryption {
     accepts_clear: bool,
     /// With all peers and guests, and with nodes that may become one.
     channels: LiteMap<NodeId, Box<Channel>>,
+    rations: Rations,
     /// The earliest deadline of a channel.
     pub(super) due: Option<Instant>,
 }
@@ -86,7 +89,8 @@ impl Links {
             (secrets, config.clone());
         let (life, (frames, backoff)) = (Life { epoch, nonce }, Default::default());
         let own = Own { cluster, id, life, key, random, frames, rested_at: now, backoff };
-        let encryption = Encryption { own, accepts_clear, channels: LiteMap::new(), due: None };
+        let (channels, rations) = Default::default();
+        let encryption = Encryption { own, accepts_clear, channels, rations, due: None };
         let peers = config.peers.iter().copied().collect();
         let mut links = Links::new(Config { peers: alloc::vec::Vec::new(), ..config }, pool);
         links.encryption = Some(Box::new(encryption));
@@ -135,6 +139,11 @@ impl Links {
     /// longer for answers: repeats would make them slower still.
     pub fn note_delay(&mut self, delay: Duration, now: Instant) {
         self.encryption.iter_mut().for_each(|it| it.own.backoff.note_delay(delay, now));
+    }
+
+    /// Drops all but a few encrypted frames of this peer unread, for up to 100 ms.
+    pub fn throttle(&mut self, peer: NodeId, now: Instant) {
+        self.encryption.iter_mut().for_each(|it| it.rations.impose(peer, now));
     }
 
     /// The key of this node, if it has one.
@@ -215,10 +224,11 @@ impl Links {
 
     /// Handles a frame of an encrypted link.
     pub(super) fn take_sealed(&mut self, frame: &mut [u8], now: Instant) -> Result<(), FrameError> {
-        let Some(Encryption { own, channels, .. }) = self.encryption.as_deref_mut() else {
+        let Some(Encryption { own, channels, rations, .. }) = self.encryption.as_deref_mut() else {
             return Err(FrameError::Version);
         };
         let source = wire::source(frame, own.cluster, own.id)?;
+        rations.take(source, now)?;
         let parts = Parts::of(frame)?;
         let Some(channel) = channels.get_mut(&source) else {
             let mut channel = Channel::new(source);
