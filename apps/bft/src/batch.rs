@@ -15,6 +15,20 @@ pub(crate) fn timestamp(time_ms: u64) -> Bytes {
     [*TIMESTAMP_MAGIC, time_ms.to_le_bytes()].concat().into()
 }
 
+/// A request with its digest, so that a large one is hashed only once.
+#[derive(Clone, Debug)]
+pub struct HashedRequest {
+    pub(crate) bytes: Bytes,
+    pub(crate) digest: Digest,
+}
+
+impl HashedRequest {
+    /// Computes the digest.
+    pub fn new(bytes: Bytes) -> HashedRequest {
+        HashedRequest { digest: Digest::of(&bytes), bytes }
+    }
+}
+
 /// The requests of one sequence number in their order of execution, and their digest. A batch without
 /// requests is the *null request* of a new view, which does nothing (OSDI '99, section 4.4).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,7 +41,15 @@ pub struct Batch {
 impl Batch {
     /// Creates a batch of these requests.
     pub fn new(requests: Vec<Bytes>) -> Batch {
-        let digests: Vec<Digest> = requests.iter().map(|request| Digest::of(request)).collect();
+        let digests = requests.iter().map(|request| Digest::of(request)).collect();
+        Batch::with_digests((requests, digests))
+    }
+
+    pub(crate) fn of_hashed(requests: Vec<HashedRequest>) -> Batch {
+        Batch::with_digests(requests.into_iter().map(|it| (it.bytes, it.digest)).unzip())
+    }
+
+    fn with_digests((requests, digests): (Vec<Bytes>, Vec<Digest>)) -> Batch {
         let digest = Batch::digest_of(&digests);
         Batch { requests: Arc::new(requests), digests: Arc::new(digests), digest }
     }

@@ -38,6 +38,9 @@ struct Needed {
     view: Option<ProvenView>,
 }
 
+/// A table takes as long as eight signatures.
+const TABLES_PER_ITERATION: usize = limits::BFT_CHECKS_PER_ITERATION as usize / 8;
+
 /// Identifies the new view that was proven: the digest of everything except the signature, and the signature.
 pub(crate) type ProvenView = (Digest, Signature);
 
@@ -70,6 +73,21 @@ impl BftNode {
     pub(crate) fn begin_turn(&mut self) {
         self.verified_limit = self.counters.verified + limits::BFT_CHECKS_PER_ITERATION;
         self.examine();
+    }
+
+    /// Whether this replica is about to verify nearly everybody's signatures, and may lack tables for that.
+    pub(crate) fn wants_tables(&self) -> bool {
+        self.config.keyring.table_slots().contains(&self.next_table)
+            && (self.requests.has_any_of(self.slot) || self.leads() && self.requests.len() > 0)
+    }
+
+    /// Uses the wait for the first votes or certificate, so that the client need not wait for tables as well.
+    pub(crate) fn prepare_tables(&mut self) {
+        if self.wants_tables() {
+            let slots = self.next_table..self.next_table + TABLES_PER_ITERATION;
+            self.next_table = slots.end;
+            slots.for_each(|slot| self.config.keyring.prepare_table(slot));
+        }
     }
 
     /// Handles a message, immediately if there is little to verify.

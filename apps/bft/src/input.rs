@@ -6,6 +6,7 @@ use base::{Instant, NodeId, limits};
 use bytes::Bytes;
 use crypto::{Digest, SigningKey};
 
+use crate::batch::HashedRequest;
 use crate::certificate::QuorumCertificate;
 use crate::config::{Config, ConfigError, Mutant};
 use crate::departures::Departure;
@@ -54,13 +55,14 @@ impl BftNode {
         if request.len() > limits::BFT_REQUEST_MAX_BYTES {
             return Err(ProposeError::TooLarge);
         }
+        let hashed = HashedRequest::new(request.clone());
         let digest =
-            self.requests.add(request.clone(), self.slot, self.slot, now).map_err(|refusal| {
-                match refusal {
+            self.requests.add(hashed, self.slot, self.slot, now).map_err(
+                |refusal| match refusal {
                     Rejection::Known => ProposeError::Known,
                     Rejection::Full => ProposeError::Busy,
-                }
-            })?;
+                },
+            )?;
         self.note_time(now);
         // Also during a view change: the next primary has the request when the view starts.
         self.send(self.primary(), Message::Request(request));
@@ -78,7 +80,13 @@ impl BftNode {
 
     /// Handles a request if the caller knows which replica's clients it is from, no matter who passed it on.
     /// It counts towards the limits of that replica.
-    pub fn handle_request_of(&mut self, asker: NodeId, from: NodeId, request: Bytes, now: Instant) {
+    pub fn handle_request_of(
+        &mut self,
+        asker: NodeId,
+        from: NodeId,
+        request: HashedRequest,
+        now: Instant,
+    ) {
         if let Some(slot) = self.listen_to(from, now) {
             let asker = self.config.keyring.slot(asker).unwrap_or(slot);
             self.handle_request(slot, asker, request);
@@ -118,7 +126,9 @@ impl BftNode {
 
     pub(crate) fn dispatch(&mut self, from: usize, message: Message) {
         match message {
-            Message::Request(request) => self.handle_request(from, from, request),
+            Message::Request(request) => {
+                self.handle_request(from, from, HashedRequest::new(request))
+            }
             Message::PrePrepare { view, sequence, batch, signature } => {
                 self.handle_pre_prepare(from, view, sequence, batch, signature);
             }
@@ -173,19 +183,19 @@ impl BftNode {
 
     /// Handles a request of another replica's client. Every replica that has seen it waits for it, and makes
     /// sure that the primary has it (OSDI '99, section 4.4: a backup that waits starts a timer).
-    fn handle_request(&mut self, from: usize, asker: usize, request: Bytes) {
+    fn handle_request(&mut self, from: usize, asker: usize, request: HashedRequest) {
         if self.requests.add(request.clone(), asker, self.slot, self.now).is_ok()
             && self.is_active()
             && self.primary() != from
         {
-            self.send(self.primary(), Message::Request(request));
+            self.send(self.primary(), Message::Request(request.bytes));
         }
     }
 
     /// Whether the request is pending here, or was executed recently. If so, the caller does not have to
     /// examine it, for instance its signature.
-    pub fn knows_request(&self, request: &[u8]) -> bool {
-        self.requests.knows(request)
+    pub fn knows_request(&self, request: &HashedRequest) -> bool {
+        self.requests.knows(&request.digest)
     }
 
     /// Whether a request of the batch in the last [`Output::Apply`] was submitted here, so that the caller

@@ -173,7 +173,7 @@ mod vouching;
 
 #[cfg(feature = "adversary")]
 pub use adversary::{Adversary, Behaviour, Outgoing};
-pub use batch::Batch;
+pub use batch::{Batch, HashedRequest};
 pub use certificate::{CertificateError, QuorumCertificate};
 pub use change::{Claim, NewView, ViewChange};
 pub use config::{Config, ConfigError, Mutant};

@@ -8,12 +8,12 @@ use base::{Duration, Instant, limits};
 use bytes::Bytes;
 use crypto::Digest;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, HashedRequest};
 use crate::numbers::{Sequence, ViewNumber, VoterSet};
 
 #[derive(Clone, Debug)]
 struct Pending {
-    request: Bytes,
+    request: HashedRequest,
     /// The slot of the replica whose client sent it.
     from: usize,
     /// When it arrived, or when the view started.
@@ -67,12 +67,13 @@ impl Requests {
     }
 
     /// Whether the request is pending, or was executed recently.
-    pub(crate) fn knows(&self, request: &[u8]) -> bool {
-        self.is_known(&Digest::of(request))
+    pub(crate) fn knows(&self, digest: &Digest) -> bool {
+        self.positions.contains_key(digest) || self.executed.contains_key(digest)
     }
 
-    fn is_known(&self, digest: &Digest) -> bool {
-        self.positions.contains_key(digest) || self.executed.contains_key(digest)
+    /// Whether a request of this replica's clients is pending.
+    pub(crate) fn has_any_of(&self, slot: usize) -> bool {
+        self.counts[slot] > 0
     }
 
     /// Whether another request of this replica is accepted.
@@ -84,13 +85,13 @@ impl Requests {
     /// Adds a request of a client of the replica with this slot.
     pub(crate) fn add(
         &mut self,
-        request: Bytes,
+        request: HashedRequest,
         from: usize,
         own: usize,
         now: Instant,
     ) -> Result<Digest, Rejection> {
-        let digest = Digest::of(&request);
-        if self.is_known(&digest) {
+        let digest = request.digest;
+        if self.knows(&digest) {
             return Err(Rejection::Known);
         }
         if !self.has_room(from, own) {
@@ -115,28 +116,34 @@ impl Requests {
         askers
     }
 
-    /// A batch is about to be executed. This replica's requests that are queued behind it are waiting for
-    /// their turn, and copies for all would only slow a busy group down. So their delay starts again, up to
-    /// a limit. A request that was passed over is relayed as usual.
-    pub(crate) fn defer_relays(&mut self, batch: &Batch, own: usize, now: Instant) {
-        let positions = batch.digests().iter().filter_map(|digest| self.positions.get(digest));
-        let Some(last) = positions.filter(|it| self.queue[*it].from == own).max() else { return };
-        let delay = self.relay_after[0];
-        for (_, pending) in self.queue.range_mut(last + 1..).filter(|(_, it)| it.from == own) {
-            let latest = pending.since + delay.times(limits::BFT_STARVATION_FACTOR);
-            pending.relay_at = pending.relay_at.max(latest.min(now + delay));
+    /// Removes the requests of an executed batch.
+    pub(crate) fn note_executed(
+        &mut self,
+        batch: &Batch,
+        sequence: Sequence,
+        own: usize,
+        now: Instant,
+    ) {
+        let mut last_own = None;
+        for digest in batch.digests() {
+            let position = self.positions.remove(digest);
+            self.executed.insert(*digest, (sequence, position.is_some()));
+            if let Some(pending) = position.and_then(|it| self.queue.remove(&it)) {
+                self.counts[pending.from] -= 1;
+                last_own = last_own.max(position.filter(|_| pending.from == own));
+            }
         }
+        last_own.into_iter().for_each(|position| self.defer_relays(position, own, now));
     }
 
-    /// Removes the requests of an executed batch.
-    pub(crate) fn note_executed(&mut self, batch: &Batch, sequence: Sequence) {
-        for digest in batch.digests() {
-            self.executed.insert(*digest, (sequence, self.positions.contains_key(digest)));
-            if let Some(position) = self.positions.remove(digest) {
-                let pending =
-                    self.queue.remove(&position).expect("every index refers to a queued request");
-                self.counts[pending.from] -= 1;
-            }
+    /// This replica's requests behind an executed one are waiting for their turn, and copies for all would
+    /// only slow a busy group down. So their delay starts again, up to a limit. A request that was passed
+    /// over is relayed as usual.
+    fn defer_relays(&mut self, executed: u64, own: usize, now: Instant) {
+        let delay = self.relay_after[0];
+        for (_, pending) in self.queue.range_mut(executed..).filter(|(_, it)| it.from == own) {
+            let latest = pending.since + delay.times(limits::BFT_STARVATION_FACTOR);
+            pending.relay_at = pending.relay_at.max(latest.min(now + delay));
         }
     }
 
@@ -148,7 +155,7 @@ impl Requests {
     pub(crate) fn few_waiting_since(&self, view: ViewNumber) -> Option<Instant> {
         let mut open = self.queue.values().filter(|pending| pending.proposed != Some(view));
         let (count, bytes) =
-            open.clone().fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.request.len()));
+            open.clone().fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.request.bytes.len()));
         let are_few =
             2 * count < limits::BFT_BATCH_MAX_REQUESTS && 2 * bytes < limits::BFT_BATCH_MAX_BYTES;
         open.next().filter(|_| are_few).map(|pending| pending.since)
@@ -180,15 +187,15 @@ impl Requests {
             positions.into_iter().take(limits::BFT_BATCH_MAX_REQUESTS - timestamp.iter().len())
         {
             let pending = self.queue.get_mut(&position).expect("it is there");
-            if pending.request.len() > room {
+            if pending.request.bytes.len() > room {
                 break;
             }
-            room -= pending.request.len();
+            room -= pending.request.bytes.len();
             pending.proposed = Some(view);
             requests.push(pending.request.clone());
         }
-        requests.extend(timestamp);
-        Some(Batch::new(requests))
+        requests.extend(timestamp.map(HashedRequest::new));
+        Some(Batch::of_hashed(requests))
     }
 
     /// The requests that were not proposed in this view: first the oldest one of each replica, then the
@@ -235,7 +242,7 @@ impl Requests {
                 let is_own = pending.from == own;
                 pending.relay_at =
                     if is_own { again } else { now + more.times(1 << pending.relayed) };
-                pending.request.clone()
+                pending.request.bytes.clone()
             })
             .collect()
     }
@@ -249,7 +256,9 @@ impl Requests {
     /// Pending requests for a new primary, as many as fit in a batch.
     pub(crate) fn waiting(&self, own: usize) -> Vec<Bytes> {
         let mine = self.queue.values().filter(|pending| pending.from == own);
-        mine.take(limits::BFT_BATCH_MAX_REQUESTS).map(|pending| pending.request.clone()).collect()
+        mine.take(limits::BFT_BATCH_MAX_REQUESTS)
+            .map(|pending| pending.request.bytes.clone())
+            .collect()
     }
 
     pub(crate) fn check_invariants(&self) {
@@ -268,12 +277,11 @@ mod tests {
         let mut requests = Requests::new(4, [250, 5_000].map(Duration::from_millis));
         let (request, at) = (|number: u8| Bytes::from(vec![number]), Instant::from_millis);
         for (number, from) in [(0, 0), (1, 0), (2, 3), (3, 0), (4, 0)] {
-            requests.add(request(number), from, 0, at(0)).unwrap();
+            requests.add(HashedRequest::new(request(number)), from, 0, at(0)).unwrap();
         }
         let mut execute = |number, ms| {
             let batch = Batch::new(vec![request(number)]);
-            requests.defer_relays(&batch, 0, at(ms));
-            requests.note_executed(&batch, Sequence(ms));
+            requests.note_executed(&batch, Sequence(ms), 0, at(ms));
             requests.relay_due().unwrap()
         };
         assert_eq!(execute(1, 100), at(250), "the first was passed over");
@@ -293,12 +301,12 @@ mod tests {
             Bytes::from(bytes)
         };
         for number in 0..limits::BFT_PENDING_PER_PEER_MAX as u16 {
-            requests.add(long(number), 3, 0, now).unwrap();
+            requests.add(HashedRequest::new(long(number)), 3, 0, now).unwrap();
         }
-        assert_eq!(requests.add(long(600), 3, 0, now), Err(Rejection::Full));
+        assert_eq!(requests.add(HashedRequest::new(long(600)), 3, 0, now), Err(Rejection::Full));
         let [first, second] = ["first", "second"].map(|text| Bytes::from_static(text.as_bytes()));
-        requests.add(first.clone(), 1, 0, now).unwrap();
-        requests.add(second.clone(), 1, 0, now).unwrap();
+        requests.add(HashedRequest::new(first.clone()), 1, 0, now).unwrap();
+        requests.add(HashedRequest::new(second.clone()), 1, 0, now).unwrap();
         let batch = requests.next_batch(ViewNumber(0), None).unwrap();
         assert_eq!(batch.requests()[..4], [long(0), first, long(1), second]);
         assert_eq!(batch.requests().len(), 2 + 7, "and what else there is room for");

@@ -101,6 +101,8 @@ pub struct BftNode {
     /// iteration.
     pub(crate) examining: Option<Box<Examination>>,
     pub(crate) verified_limit: u64,
+    /// The slots before this one have the tables for their keys.
+    pub(crate) next_table: usize,
     /// The last new view that was verified.
     pub(crate) proven_view: Option<ProvenView>,
     pub(crate) outputs: VecDeque<Output>,
@@ -196,6 +198,7 @@ impl BftNode {
             examining: None,
             proven_view: None,
             verified_limit: limits::BFT_CHECKS_PER_ITERATION,
+            next_table: 0,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             now,

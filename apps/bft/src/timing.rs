@@ -35,10 +35,19 @@ impl BftNode {
             self.resend();
         }
         if self.status_at <= self.now && self.is_in_use() {
-            self.status_at = self.now + self.status_pace();
+            self.status_at = self.now + self.status_pace() + self.slack();
             self.tell_one();
         }
         self.retry_transfer();
+        self.prepare_tables();
+    }
+
+    /// The caller has been unable to react for so long. That counts like a late timer.
+    pub fn note_delay(&mut self, delay: Duration, now: Instant) {
+        // A slow start of the machine says nothing about the time of the first request.
+        if self.is_in_use() {
+            self.backoff.note_delay(delay, now);
+        }
     }
 
     /// When [`BftNode::handle_timeout`] must be called.
@@ -56,7 +65,7 @@ impl BftNode {
             self.vouching_deadline(),
             // Partially verified messages, and those that wait for them, continue in the caller's next
             // iteration.
-            (self.is_busy() || self.is_spent()).then_some(self.now),
+            (self.is_busy() || self.is_spent() || self.wants_tables()).then_some(self.now),
         ])
     }
 
@@ -65,20 +74,25 @@ impl BftNode {
     pub(crate) fn view_timeout(&self) -> Duration {
         let doublings = self.failed_views.saturating_sub(1);
         let factor = 1 << doublings.min(limits::BFT_TIMEOUT_DOUBLINGS_MAX);
-        let backoffs = match self.counters.executed {
-            0 => limits::BFT_COLD_VIEW_BACKOFFS,
-            _ => limits::BFT_VIEW_BACKOFFS,
-        };
-        (self.config.progress_timeout + self.backoff.extra().times(backoffs)).times(factor)
+        (self.config.progress_timeout + self.slack().times(limits::BFT_VIEW_BACKOFFS)).times(factor)
+    }
+
+    /// How much longer a decision may take because the host is busy.
+    pub(crate) fn slack(&self) -> Duration {
+        // Where there are vouchers, most replicas execute nothing until the first bundle is complete.
+        let first = if self.config.vouches { 2 * limits::BFT_VOUCHED_EVERY } else { 1 };
+        let is_cold = self.counters.executed < first
+            && self.config.keyring.size() >= limits::BFT_TABLES_FROM_REPLICAS;
+        self.backoff.extra().times(if is_cold { limits::BFT_COLD_FACTOR } else { 1 })
     }
 
     /// The interval at which unanswered messages are sent again.
     pub(crate) fn resend_interval(&self) -> Duration {
-        self.config.resend_every + self.backoff.extra()
+        self.config.resend_every + self.slack()
     }
 
     fn relay_due(&self) -> Option<Instant> {
-        self.requests.relay_due().map(|due| due + self.backoff.extra())
+        self.requests.relay_due().map(|due| due + self.slack())
     }
 
     /// When the current view is left, or the next one given up.

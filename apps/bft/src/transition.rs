@@ -427,8 +427,8 @@ impl BftNode {
     pub(crate) fn execute(&mut self, batch: Batch, certificate: Arc<QuorumCertificate>) {
         let sequence = certificate.sequence;
         self.executed = sequence;
-        self.requests.defer_relays(&batch, self.slot, self.now);
-        self.requests.note_executed(&batch, sequence);
+        self.requests.note_executed(&batch, sequence, self.slot, self.now);
+        self.hasten_if_muted();
         self.counters.executed += 1;
         self.counters.decided_fast += u64::from(certificate.phase == PhaseState::Prepare);
         self.counters.requests += batch.requests().len() as u64;

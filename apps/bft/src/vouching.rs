@@ -131,7 +131,8 @@ impl BftNode {
         let (first, told) = bundle.span;
         let latest = told.max(first + self.bundle_timeout());
         match &bundle.asked {
-            Some(asked) => asked.at + self.resend_interval(),
+            // Giving up makes everybody verify everything, which a busy host can least afford.
+            Some(asked) => asked.at + self.resend_interval() + self.slack(),
             None if bundle.is_full => told,
             // On a busy host the next request is late too, and smaller bundles would make it busier.
             None if self.requests.len() == 0 => latest.min(told + self.backoff.extra()),
@@ -285,9 +286,13 @@ impl BftNode {
     pub(crate) fn expects_decision(&self) -> bool {
         let next = self.log.get(self.executed.next()).filter(|it| it.has_voted_in(self.view));
         let is_recent = |at: Instant| self.now.since(at) < self.view_timeout();
+        // On a busy host, requests are relayed to all because decisions are slow. Fetching them would make
+        // them slower still, so it waits for half of the time by which the view's timeout has grown.
+        let grown = self.slack().times(limits::BFT_VIEW_BACKOFFS);
         self.config.vouches
             && self.is_active()
-            && self.requests.len() == 0
+            && !self.requests.has_any_of(self.slot)
+            && self.requests.oldest().is_none_or(|at| self.now.since(at).times(2) < grown)
             && next.and_then(|entry| entry.accepted_at).is_some_and(is_recent)
     }
 }

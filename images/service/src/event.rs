@@ -47,8 +47,10 @@ pub enum Event<'a> {
     /// This node has lost state, and will never be admitted.
     Rejected,
     /// The time since this instant must not count against others: the node may have been paused, or its clock
-    /// may have jumped. This precedes all other calls at the current time.
+    /// may have jumped. This precedes all other calls at the current time, except for [`Event::Late`].
     Paused(Instant),
+    /// The node has been unable to react for this unusually long time: its host may be overloaded.
+    Late(base::Duration),
     /// The date has changed by more than a second, in either direction: [`Instant::ORIGIN`] is now this many
     /// nanoseconds after the beginning of 1970.
     Date(u64),

@@ -30,7 +30,9 @@ impl Table {
         for _ in 0..COMBS {
             let rows: [EdwardsPoint; TEETH] = core::array::from_fn(|_| {
                 let row = power;
-                (0..COLUMNS).for_each(|_| power += power);
+                // Three doublings at once are the only ones that the library offers, and cheaper than sums.
+                (0..COLUMNS / 3).for_each(|_| power = power.mul_by_cofactor());
+                (0..COLUMNS % 3).for_each(|_| power += power);
                 row
             });
             // An entry adds the last row, and the others according to its index: 1 adds, 0 subtracts.

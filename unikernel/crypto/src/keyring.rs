@@ -139,6 +139,18 @@ impl Keyring {
         Keyring { tables, table_bytes_max: bytes, ..self }
     }
 
+    /// The slots whose keys get a table.
+    pub fn table_slots(&self) -> core::ops::Range<usize> {
+        0..self.tables.as_ref().map_or(0, |tables| tables.keys())
+    }
+
+    /// Computes the table for this slot now, if it gets one, instead of when it is first needed.
+    pub fn prepare_table(&self, slot: usize) {
+        if let Some(tables) = self.tables.as_ref().filter(|it| slot < it.keys()) {
+            tables.of_negated_key(slot, &self.members[slot].1);
+        }
+    }
+
     /// The memory that [`Keyring::with_tables`] may take, in bytes.
     pub fn table_bytes(&self) -> usize {
         Tables::bytes(self.size())

@@ -54,7 +54,10 @@ impl Tables {
         let hash = Sha512::new().chain_update(r).chain_update(key.to_bytes()).chain_update(message);
         let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
         let base = self.base.call_once(|| Table::new(ED25519_BASEPOINT_POINT));
-        let negated_key = self.keys[slot].call_once(|| Table::new(-key.to_point()));
-        Some(sum_of_products([(&s, base), (&k, negated_key)]))
+        Some(sum_of_products([(&s, base), (&k, self.of_negated_key(slot, key))]))
+    }
+
+    pub(crate) fn of_negated_key(&self, slot: usize, key: &VerifyingKey) -> &Table {
+        self.keys[slot].call_once(|| Table::new(-key.to_point()))
     }
 }

@@ -31,7 +31,7 @@ impl Node {
     /// Records how many frames an iteration of the event loop has processed, and how long it took. Long
     /// iterations are a sign of overload.
     pub fn handle_iteration(&mut self, frames: u64, span: Duration) {
-        self.replica.note_delay(span, self.called);
+        self.note_delay(span, self.called);
         self.traffic.handle_iteration(frames, span);
     }
 

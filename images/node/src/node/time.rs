@@ -82,12 +82,20 @@ impl Node {
         self.count_time(now);
     }
 
+    /// The node has been unable to react for so long. Services have too few timers to notice that themselves.
+    pub(super) fn note_delay(&mut self, delay: Duration, now: Instant) {
+        self.replica.note_delay(delay, now);
+        if delay > JUMP_MIN {
+            self.services.broadcast(&|| Event::Late(delay), now);
+        }
+    }
+
     #[cold]
     fn check_lateness(&mut self, before: Instant, now: Instant) {
         let Some(wanted) = self.poll_timeout(before) else { return };
         let late = now.since(wanted.max(before));
         // Before the jump restarts the timers, which then no longer look late.
-        self.replica.note_delay(late, now);
+        self.note_delay(late, now);
         if late > JUMP_MIN && self.replica.handle_time_jump(now) {
             let text = format_args!(
                 "timer fired {} ms late: the host is busy, the VM was paused, or its clock jumped",

@@ -335,6 +335,9 @@ impl Service for LedgerService {
             Event::Message(from, content) => self.handle_message(from, content),
             Event::Disk(completion) => _ = self.handle_completion(completion, now),
             Event::Unreachable(peer) => self.handle_peer_unreachable(peer, now),
+            Event::Late(delay) => {
+                self.active().into_iter().for_each(|it| it.note_delay(delay, now))
+            }
             Event::Admitted(is_admitted) => {
                 self.is_held = !is_admitted;
                 self.membership.wake(now);

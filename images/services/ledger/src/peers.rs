@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use base::{Instant, NodeId, limits};
-use bft::{BftNode, Message};
+use bft::{BftNode, HashedRequest, Message};
 use bytes::Bytes;
 use crypto::Keyring;
 use ledger::{Author, Change, Exchange, Request};
@@ -25,7 +25,8 @@ fn take_request(
     now: Instant,
 ) -> bool {
     // A known request need not be verified again.
-    if bft.knows_request(&request) {
+    let hashed = HashedRequest::new(request.clone());
+    if bft.knows_request(&hashed) {
         return true;
     }
     let requester = match Request::read(&request).map(|request| request.author) {
@@ -42,7 +43,7 @@ fn take_request(
     };
     (0..signatures).for_each(|_| bft.note_verified(from, is_good));
     if is_good {
-        bft.handle_request_of(requester, from, request, now);
+        bft.handle_request_of(requester, from, hashed, now);
     }
     is_good
 }
@@ -60,7 +61,9 @@ impl LedgerService {
 
     pub(crate) fn handle_message(&mut self, from: NodeId, content: Bytes) {
         self.gone.remove(&from);
-        if self.replica.is_some() && !self.bft().is_some_and(|bft| bft.is_muted(from)) {
+        if self.bft().is_some_and(|bft| bft.is_muted(from)) {
+            self.outputs.push_back(Effect::Throttle(from));
+        } else if self.replica.is_some() {
             #[cfg(feature = "adversary")]
             self.byzantine.hear(&content);
             self.inbox.push(from, content);

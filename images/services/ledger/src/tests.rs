@@ -199,6 +199,7 @@ impl World {
                     Effect::Signed(_)
                     | Effect::Signers(_)
                     | Effect::Defer(_)
+                    | Effect::Throttle(_)
                     | Effect::Exhausted(..) => {}
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                     other => panic!("it uses no other log, service or connection: {other:?}"),

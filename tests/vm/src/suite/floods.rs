@@ -105,6 +105,9 @@ fn floods_were_seen(cluster: &Cluster, honest: &[u16], flooder: u16) -> Result<(
         let named = status["bad_signatures_from"].as_str().unwrap_or_default();
         let is_named = named.split(' ').any(|one| one == flooder.to_string());
         ensure!(is_named, "node {node} has not heard node {flooder}: {status}");
+        let dropped =
+            cluster.metric(*node, r#"coterie_link_frames_refused_total{cause="throttled"}"#)?;
+        ensure!(dropped > 0, "node {node} has decrypted the whole flood");
     }
     Ok(())
 }

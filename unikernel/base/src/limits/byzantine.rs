@@ -51,12 +51,12 @@ pub const BFT_SPANS_DOUBLE_PER_REPLICAS: u64 = 21;
 /// View change timeout: a replica leaves the view when its oldest request is not executed within this time.
 pub const BFT_PROGRESS_TIMEOUT_MS: u64 = 600;
 
-/// A replica whose own timers are late adds this multiple of its backoff to that timeout …
+/// A replica whose own timers are late adds this multiple of its backoff to that timeout.
 pub const BFT_VIEW_BACKOFFS: u64 = 3;
 
-/// … and this one until its first decision. That takes several times as long as a later one, because each
-/// replica computes the tables for the keys of the others.
-pub const BFT_COLD_VIEW_BACKOFFS: u64 = 9;
+/// In a large group, the backoff is multiplied by this for the first decisions after a start. They take
+/// several times as long as later ones, because the replicas compute the tables for each other's keys.
+pub const BFT_COLD_FACTOR: u64 = 3;
 
 /// A replica that has muted its primary leaves the view after the timeout divided by this.
 pub const BFT_MUTED_TIMEOUT_SHARE: u64 = 6;

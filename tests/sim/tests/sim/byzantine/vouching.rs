@@ -160,3 +160,32 @@ fn only_a_complete_list_replaces_the_verification() {
     assert!(!accepts(&proof, VoterSet(0b1110 | 1 << 31), &good));
     assert!(!accepts(&bad, all, &good));
 }
+
+/// The replicas' own timers are on time, so only their nodes can tell them that the host is busy.
+#[test]
+fn slow_decisions_on_a_busy_host_are_vouched_for_and_cost_no_view() {
+    let run = |delay_ms| {
+        let mut cluster = large(32, true);
+        decide_at(&mut cluster, 1, 1);
+        cluster.network = Network::stable_from_ms(60_000);
+        let conditions = &mut cluster.network.conditions;
+        [conditions.delay_min, conditions.delay_max] = [900, 1_000].map(Duration::from_millis);
+        let before = cluster.verified();
+        for second in 0..24 {
+            for copy in &mut cluster.copies {
+                copy.node
+                    .as_mut()
+                    .unwrap()
+                    .note_delay(Duration::from_millis(delay_ms), cluster.now);
+            }
+            if second % 6 == 0 {
+                cluster.submit(1);
+            }
+            cluster.run(Duration::from_secs(1));
+        }
+        let view = cluster.statuses().map(|it| it.view.0).max().unwrap();
+        (view, cluster.node(1).executed().0, (cluster.verified() - before) / 4)
+    };
+    let (unaware, aware) = (run(0), run(300));
+    assert!(unaware.0 > 0 && matches!(aware, (0, 5, ..700)), "{unaware:?} and {aware:?}");
+}
