@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::resp;
+use harness::{resp, wait};
 use launcher::cluster::{console, launch, machine};
 use launcher::{clock, interrupt};
 use redis::Connection;
@@ -159,15 +159,18 @@ fn first_again(cluster: &Testbed, node: u16) -> Result<f64> {
 pub(super) fn spans(cluster: &Testbed, nodes: [u16; 3], entries: usize) -> Result<Vec<f64>> {
     let nodes = nodes.map(|node| cluster.redis(node));
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>>>()?;
+    for node in &mut nodes {
+        wait::retry("a first entry", Duration::from_secs(20), || {
+            append(node).inspect_err(|error| eprintln!("while warming up: {error:#}"))
+        })?;
+    }
     let mut spans = Vec::new();
-    for at in 0..entries + nodes.len() {
+    for at in 0..entries {
         interrupt::check()?;
         let sent = clock::now();
         let index = at % nodes.len();
         append(&mut nodes[index])?;
-        if at >= nodes.len() {
-            spans.push((clock::now() - sent).as_secs_f64() * 1_000.0);
-        }
+        spans.push((clock::now() - sent).as_secs_f64() * 1_000.0);
     }
     Ok(spans)
 }
