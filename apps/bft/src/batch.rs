@@ -41,15 +41,12 @@ pub struct Batch {
 impl Batch {
     /// Creates a batch of these requests.
     pub fn new(requests: Vec<Bytes>) -> Batch {
-        let digests = requests.iter().map(|request| Digest::of(request)).collect();
-        Batch::with_digests((requests, digests))
+        Batch::of_hashed(requests.into_iter().map(HashedRequest::new))
     }
 
-    pub(crate) fn of_hashed(requests: Vec<HashedRequest>) -> Batch {
-        Batch::with_digests(requests.into_iter().map(|it| (it.bytes, it.digest)).unzip())
-    }
-
-    fn with_digests((requests, digests): (Vec<Bytes>, Vec<Digest>)) -> Batch {
+    pub(crate) fn of_hashed(requests: impl IntoIterator<Item = HashedRequest>) -> Batch {
+        let (requests, digests): (Vec<_>, Vec<_>) =
+            requests.into_iter().map(|it| (it.bytes, it.digest)).unzip();
         let digest = Batch::digest_of(&digests);
         Batch { requests: Arc::new(requests), digests: Arc::new(digests), digest }
     }

@@ -38,8 +38,8 @@ struct Needed {
     view: Option<ProvenView>,
 }
 
-/// A table takes as long as eight signatures.
-const TABLES_PER_ITERATION: usize = limits::BFT_CHECKS_PER_ITERATION as usize / 8;
+/// A table takes as long as this many signatures.
+const CHECKS_PER_TABLE: u64 = 8;
 
 /// Identifies the new view that was proven: the digest of everything except the signature, and the signature.
 pub(crate) type ProvenView = (Digest, Signature);
@@ -83,10 +83,11 @@ impl BftNode {
 
     /// Uses the wait for the first votes or certificate, so that the client need not wait for tables as well.
     pub(crate) fn prepare_tables(&mut self) {
-        if self.wants_tables() {
-            let slots = self.next_table..self.next_table + TABLES_PER_ITERATION;
-            self.next_table = slots.end;
-            slots.for_each(|slot| self.config.keyring.prepare_table(slot));
+        // One at a time, so that a part of each iteration is left for messages.
+        if self.wants_tables() && self.counters.verified + CHECKS_PER_TABLE < self.verified_limit {
+            self.verified_limit -= CHECKS_PER_TABLE;
+            self.config.keyring.prepare_table(self.next_table);
+            self.next_table += 1;
         }
     }
 

@@ -128,9 +128,11 @@ impl Requests {
         for digest in batch.digests() {
             let position = self.positions.remove(digest);
             self.executed.insert(*digest, (sequence, position.is_some()));
-            if let Some(pending) = position.and_then(|it| self.queue.remove(&it)) {
+            if let Some(position) = position {
+                let pending =
+                    self.queue.remove(&position).expect("every index refers to a queued request");
                 self.counts[pending.from] -= 1;
-                last_own = last_own.max(position.filter(|_| pending.from == own));
+                last_own = last_own.max((pending.from == own).then_some(position));
             }
         }
         last_own.into_iter().for_each(|position| self.defer_relays(position, own, now));

@@ -92,7 +92,9 @@ impl BftNode {
     }
 
     fn relay_due(&self) -> Option<Instant> {
-        self.requests.relay_due().map(|due| due + self.slack())
+        // A relay is only expensive where it makes replicas verify what others would have vouched for.
+        let extra = if self.config.vouches { self.slack() } else { self.backoff.extra() };
+        self.requests.relay_due().map(|due| due + extra)
     }
 
     /// When the current view is left, or the next one given up.

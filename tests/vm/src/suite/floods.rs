@@ -38,7 +38,11 @@ pub fn bounded(world: &mut World) -> Result<()> {
         let before = pace(&cluster, &honest)?;
         cluster.shell(flooder, "bft adversary flood")?;
         leave_primary(&cluster, honest[0], flooder)?;
+        let dropped = throttled(&cluster, &honest)?;
         let flooded = pace(&cluster, &honest)?;
+        let all_drop =
+            throttled(&cluster, &honest)?.iter().zip(&dropped).all(|(now, then)| now > then);
+        ensure!(all_drop, "a node has decrypted the whole flood");
         cluster.shell(flooder, "bft adversary off")?;
         // Otherwise, two of four nodes would be distrusted in the next round.
         std::thread::sleep(DOUBT);
@@ -105,9 +109,12 @@ fn floods_were_seen(cluster: &Cluster, honest: &[u16], flooder: u16) -> Result<(
         let named = status["bad_signatures_from"].as_str().unwrap_or_default();
         let is_named = named.split(' ').any(|one| one == flooder.to_string());
         ensure!(is_named, "node {node} has not heard node {flooder}: {status}");
-        let dropped =
-            cluster.metric(*node, r#"coterie_link_frames_refused_total{cause="throttled"}"#)?;
-        ensure!(dropped > 0, "node {node} has decrypted the whole flood");
     }
     Ok(())
+}
+
+/// The frames that each of these nodes has dropped without decrypting them.
+fn throttled(cluster: &Cluster, nodes: &[u16]) -> Result<Vec<u64>> {
+    let name = r#"coterie_link_frames_refused_total{cause="throttled"}"#;
+    nodes.iter().map(|node| cluster.metric(*node, name)).collect()
 }

@@ -271,6 +271,5 @@ fn views_on_a_busy_host(has_decided: bool) -> [u64; 3] {
 fn a_busy_host_gets_more_time_for_the_first_decision_and_after_each_failed_view() {
     let [warm, cold] = [true, false].map(views_on_a_busy_host);
     assert!(matches!(warm, [4..=5, 4..=6, 8..=9]), "{warm:?}");
-    // The second view also waits for the others, to whom a cold replica relays its request 2 s later.
-    assert!(matches!(cold, [10..=11, 12..=14, 20..=21]), "{cold:?}");
+    assert!(matches!(cold, [10..=11, 10..=12, 20..=21]), "{cold:?}");
 }

@@ -189,3 +189,32 @@ fn slow_decisions_on_a_busy_host_are_vouched_for_and_cost_no_view() {
     let (unaware, aware) = (run(0), run(300));
     assert!(unaware.0 > 0 && matches!(aware, (0, 5, ..700)), "{unaware:?} and {aware:?}");
 }
+
+#[test]
+fn a_cold_group_on_a_busy_host_gives_up_the_fast_path_before_the_client_times_out() {
+    let mut cluster = large(32, true);
+    (32 - 7..32).for_each(|index| cluster.crash(index));
+    cluster.submit(0);
+    cluster.copies[0].node.as_mut().unwrap().note_delay(Duration::from_millis(500), cluster.now);
+    cluster.run(Duration::from_millis(900));
+    assert_eq!(cluster.node(0).executed(), Sequence(0));
+    cluster.wait_until(1_000, |cluster| cluster.node(0).executed() == Sequence(1));
+}
+
+#[test]
+fn a_replica_with_a_request_spends_half_of_each_iteration_on_tables() {
+    let mut cluster = Cluster::with(10, 1, Network::calm(), |config| {
+        config.keyring = config.keyring.clone().with_tables();
+    });
+    let (node, now) = (cluster.copies[1].node.as_mut().unwrap(), cluster.now);
+    node.propose("request".into(), now).unwrap();
+    for tables in 0..12 {
+        node.handle_timeout(now);
+        let mut checks = 0;
+        while !node.is_spent() {
+            node.note_verified(base::NodeId::new(1).unwrap(), true);
+            checks += 1;
+        }
+        assert_eq!(checks, if tables < 10 { 8 } else { 16 });
+    }
+}

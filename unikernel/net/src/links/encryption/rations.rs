@@ -2,11 +2,12 @@
 //!
 //! A ration has room for heartbeats and votes, so a peer that is throttled by mistake stays in touch.
 
-use base::{Duration, Instant, LiteMap, NodeId};
+use base::{Duration, Instant, LiteMap, NodeId, limits};
 use wire::FrameError;
 
 const FRAMES: u32 = 16;
-const PERIOD: Duration = Duration::from_millis(100);
+/// As long as the ledger mutes a replica.
+const PERIOD: Duration = Duration::from_millis(limits::BFT_ALLOWANCE_EVERY_MS);
 
 #[derive(Clone, Copy, Debug)]
 struct Ration {
