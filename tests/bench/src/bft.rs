@@ -160,8 +160,8 @@ pub(super) fn spans(cluster: &Testbed, nodes: [u16; 3], entries: usize) -> Resul
     let nodes = nodes.map(|node| cluster.redis(node));
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>>>()?;
     for node in &mut nodes {
-        wait::retry("a first entry", Duration::from_secs(20), || {
-            append(node).inspect_err(|error| eprintln!("while warming up: {error:#}"))
+        wait::poll("a first entry", Duration::from_secs(20), Duration::from_millis(50), || {
+            Ok(append(node).inspect_err(|error| eprintln!("while warming up: {error:#}")).is_ok())
         })?;
     }
     let mut spans = Vec::new();
