@@ -3,6 +3,7 @@
 use alloc::string::String;
 use core::fmt::Display;
 
+pub(crate) use protobuf::to_json::Array;
 use serde::{Serialize, Serializer};
 
 /// A value as the string that displays it.
@@ -11,15 +12,6 @@ pub(crate) struct Text<T>(pub T);
 impl<T: Display> Serialize for Text<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
-    }
-}
-
-/// An array whose elements are computed while they are written.
-pub(crate) struct Array<F>(pub F);
-
-impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Array<F> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0())
     }
 }
 

@@ -4,8 +4,9 @@ use core::fmt::Write;
 
 use base::Instant;
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_STACK_FRAMES_MAX};
+use protobuf::{DELIMITED, Encoder, FIXED64, VARINT, short_tag};
 
-use crate::otlp::protobuf::{DELIMITED, Encoder, FIXED64, VARINT, short_tag};
+use crate::otlp::WriteAttribute;
 use crate::otlp::schema::{any_value, event, link, span, status};
 use crate::{SpanContext, SpanId, keys};
 

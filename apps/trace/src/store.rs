@@ -6,8 +6,9 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::limits::TRACE_SPAN_MAX_BYTES;
+use protobuf::{Encoder, Message};
 
-use crate::otlp::protobuf::{Encoder, Message};
+use crate::otlp::WriteAttribute;
 use crate::otlp::schema::{scope_spans, span};
 use crate::otlp::{self, Source};
 use crate::{Correction, Filter, Span, TraceId, keys};

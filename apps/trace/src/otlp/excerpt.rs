@@ -4,10 +4,9 @@
 use alloc::vec::Vec;
 
 use base::limits::TRACE_SPAN_MAX_BYTES;
+use protobuf::{Definition, Encoder, Field, Type, whole_characters};
 
-use super::protobuf::{Encoder, Field};
-use super::reader::whole_characters;
-use super::schema::{Definition, Type, resource_spans, traces};
+use super::schema::{resource_spans, traces};
 
 /// A resource and its scope share the size of a span.
 const SCOPE_MAX_BYTES: usize = 1024;

@@ -4,9 +4,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::protobuf::Message;
-use super::reader::{Invalid, PIECE_BYTES, Sink, whole_characters};
-use super::schema::{Definition, Schema, Type};
+use protobuf::{
+    Definition, Invalid, Message, PIECE_BYTES, Schema, Sink as _, Type, whole_characters,
+};
+
+use super::reader::Sink;
 
 /// A tag, and a number or a length.
 const HEAD_MAX_BYTES: usize = 20;

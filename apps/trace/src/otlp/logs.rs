@@ -2,7 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::protobuf::Encoder;
+use protobuf::Encoder;
+
+use super::WriteAttribute;
 use super::schema::{any_value, log, scope_logs};
 use crate::{SpanId, TraceId};
 

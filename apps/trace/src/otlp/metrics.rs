@@ -2,7 +2,9 @@
 
 use alloc::vec::Vec;
 
-use super::protobuf::Encoder;
+use protobuf::Encoder;
+
+use super::WriteAttribute;
 use super::schema::{histogram_point, metric, point, quantile, scope_metrics, sum, summary_point};
 
 const CUMULATIVE: u64 = 2;

@@ -3,30 +3,28 @@
 //! Protobuf is also how spans are stored and sent between nodes. A *batch* is the body of an export request.
 //! Concatenated batches are a batch.
 
+mod attributes;
 mod excerpt;
-mod from_json;
 mod from_protobuf;
 mod logs;
 mod metrics;
-pub(crate) mod protobuf;
 mod reader;
 pub(crate) mod schema;
 #[cfg(test)]
 mod tests;
-pub(crate) mod to_json;
 mod writer;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use protobuf::{Encoder, Message, Schema};
+
 use crate::json;
+pub(crate) use attributes::{Attributes, ReadAttribute, WriteAttribute};
 pub use logs::{LogRecord, Severity};
 pub use metrics::encode_metrics;
-use protobuf::{DELIMITED, Encoder, Message, short_tag};
 pub use reader::BatchReader;
-use schema::{
-    Schema, any_value, key_value, partial_success, resource_spans, response, scope_spans, traces,
-};
+use schema::{partial_success, resource_spans, response, scope_spans, traces};
 pub use writer::Body;
 
 /// The service name of the nodes.
@@ -94,7 +92,7 @@ pub enum Compression {
 
 /// Converts a batch to JSON. Unknown fields are left out.
 pub fn to_json(signal: Signal, batch: &[u8]) -> String {
-    json::to_string(&to_json::Object(signal.schema(), Message(batch), 0))
+    signal.schema().to_json(batch)
 }
 
 /// Converts a batch of spans from JSON.
@@ -218,43 +216,5 @@ pub(crate) fn for_each_span<'a>(
                 .all(scope_spans::SPANS)
                 .for_each(|span| visit(resource, scope, span.bytes));
         }
-    }
-}
-
-impl Encoder<'_> {
-    #[inline(never)]
-    pub(crate) fn text_attribute(&mut self, field: u8, key: &str, value: &str) -> &mut Self {
-        // Usually all three lengths have one byte, and are known in advance.
-        if let Ok(length @ ..0x80) = u8::try_from(key.len() + value.len() + 6) {
-            let (tag, bytes) = (|field| short_tag(field, DELIMITED), value.len() as u8);
-            self.array([tag(field), length, tag(key_value::KEY), key.len() as u8])
-                .raw(key.as_bytes());
-            return self
-                .array([tag(key_value::VALUE), bytes + 2, tag(any_value::STRING), bytes])
-                .raw(value.as_bytes());
-        }
-        let [inner, outer] = self.open_attribute(field, key);
-        self.text(any_value::STRING, value).close(inner).close(outer)
-    }
-
-    #[inline(never)]
-    pub(crate) fn integer_attribute(&mut self, field: u8, key: &str, value: i64) -> &mut Self {
-        let [inner, outer] = self.open_attribute(field, key);
-        self.integer(any_value::INT, value.cast_unsigned()).close(inner).close(outer)
-    }
-
-    pub(crate) fn open_attribute(&mut self, field: u8, key: &str) -> [usize; 2] {
-        let outer = self.open(field);
-        [self.text(key_value::KEY, key).open(key_value::VALUE), outer]
-    }
-}
-
-impl<'a> Message<'a> {
-    /// The value with this key among the attributes in a field.
-    #[inline(never)]
-    pub(crate) fn attribute(&self, field: u8, key: &str) -> Option<protobuf::Field<'a>> {
-        let mut pairs = self.all(field).map(protobuf::Field::message);
-        let pair = pairs.find(|pair| pair.get(key_value::KEY).bytes == key.as_bytes())?;
-        pair.get(key_value::VALUE).message().last()
     }
 }

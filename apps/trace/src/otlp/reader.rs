@@ -3,40 +3,13 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
-use base::limits::TRACE_SPAN_MAX_BYTES;
+use protobuf::{DEPTH_MAX, Definition, Field, Invalid, JsonReader, Schema, Type};
 
 use super::excerpt::Excerpt;
-use super::from_json::JsonReader;
 use super::from_protobuf::ProtobufReader;
-use super::protobuf::Field;
-use super::schema::{DEPTH_MAX, Definition, Schema, Type};
 use super::writer::{Body, Writer};
 use super::{Encoding, Signal};
-
-/// Items and strings up to this size are handled as a whole.
-pub(super) const PIECE_BYTES: usize = TRACE_SPAN_MAX_BYTES;
-
-/// What is wrong with a batch.
-#[derive(Clone, Copy)]
-pub(super) enum Invalid {
-    Syntax,
-    Depth,
-    Value(&'static str),
-    Scattered(&'static str),
-}
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Invalid::Syntax => f.write_str("invalid syntax"),
-            Invalid::Depth => write!(f, "more than {DEPTH_MAX} nested messages"),
-            Invalid::Value(name) => write!(f, "invalid value of {name}"),
-            Invalid::Scattered(name) => write!(f, "other fields are among the {name}"),
-        }
-    }
-}
 
 enum Parser {
     Protobuf(ProtobufReader),
@@ -122,7 +95,7 @@ impl BatchReader {
     }
 }
 
-/// Gets the known fields of a batch in their order: each as one value, or opened, filled and closed.
+/// Counts the items of a batch, and passes its fields on.
 pub(super) struct Sink {
     /// The number of open fields.
     depth: usize,
@@ -131,14 +104,14 @@ pub(super) struct Sink {
     writer: Option<Writer>,
 }
 
-impl Sink {
-    pub(super) fn value(&mut self, field: &Definition, value: Field<'_>) -> Result<(), Invalid> {
+impl protobuf::Sink for Sink {
+    fn value(&mut self, field: &Definition, value: Field<'_>) -> Result<(), Invalid> {
         self.items += u64::from(field.is_item);
         self.excerpt.iter_mut().for_each(|excerpt| excerpt.value(field, value));
         self.writer.as_mut().map_or(Ok(()), |writer| writer.value(field, value))
     }
 
-    pub(super) fn open(&mut self, field: &Definition) -> Result<(), Invalid> {
+    fn open(&mut self, field: &Definition) -> Result<(), Invalid> {
         if self.depth == DEPTH_MAX && matches!(field.value, Type::Nested(_)) {
             return Err(Invalid::Depth);
         }
@@ -148,20 +121,14 @@ impl Sink {
         self.writer.as_mut().map_or(Ok(()), |writer| writer.open(field))
     }
 
-    /// Adds to an open field that is not a message.
-    pub(super) fn piece(&mut self, field: &Definition, bytes: &[u8]) {
+    fn piece(&mut self, field: &Definition, bytes: &[u8]) {
         self.excerpt.iter_mut().for_each(|excerpt| excerpt.piece(bytes));
         self.writer.iter_mut().for_each(|writer| writer.piece(field, bytes));
     }
 
-    pub(super) fn close(&mut self, field: &Definition) {
+    fn close(&mut self, field: &Definition) {
         self.depth -= 1;
         self.excerpt.iter_mut().for_each(|excerpt| excerpt.close(field));
         self.writer.iter_mut().for_each(|writer| writer.close(field));
     }
-}
-
-/// The longest prefix that is UTF-8.
-pub(super) fn whole_characters(bytes: &[u8]) -> &[u8] {
-    &bytes[..str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len)]
 }

@@ -1,9 +1,9 @@
 //! Reading and converting batches in pieces.
 
+use protobuf::{DEPTH_MAX, Type};
 use serde_json::{Value, json};
 
 use super::Encoding::{Json, Protobuf};
-use super::schema::{DEPTH_MAX, Type};
 use super::*;
 use crate::{Filter, Span, SpanStore};
 
@@ -37,6 +37,7 @@ fn example(schema: &Schema, depth: usize) -> Value {
             Type::Text => json!("é\n😀"),
             Type::Id(bytes) => json!("a1".repeat(bytes.into())),
             Type::Bytes => json!("/wA="),
+            Type::Enum(names) => json!(names[0]),
             Type::Bool => json!(true),
             Type::Uint32 | Type::Fixed32 => json!(u32::MAX),
             Type::Sint32 => json!(i32::MIN),

@@ -2,11 +2,10 @@
 
 use alloc::vec::Vec;
 
+use protobuf::to_json::Value;
+use protobuf::{Definition, Encoder, Field, Invalid, PIECE_BYTES, Type};
+
 use super::Encoding;
-use super::protobuf::{Encoder, Field};
-use super::reader::{Invalid, PIECE_BYTES};
-use super::schema::{Definition, Type};
-use super::to_json::Value;
 use crate::json;
 
 /// Maximum size of a chunk of a [`Body`].

@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 use core::fmt::Display;
 
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_SPAN_MAX_BYTES};
+use protobuf::Encoder;
 
 use crate::SpanError;
-use crate::otlp::protobuf::Encoder;
+use crate::otlp::WriteAttribute;
 use crate::otlp::schema::span;
 
 /// Longer texts are cut.

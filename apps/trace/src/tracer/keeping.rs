@@ -4,13 +4,14 @@ use alloc::vec::Vec;
 
 use base::Instant;
 use base::limits::{TRACE_ANNOTATIONS_MAX, TRACE_SPAN_MAX_BYTES};
+use protobuf::Encoder;
 
 use super::description::{Description, cut};
 use super::latencies::histogram;
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
 use super::{Interest, Kept, Tracer};
-use crate::otlp::protobuf::Encoder;
+use crate::otlp::WriteAttribute;
 use crate::otlp::schema::span;
 use crate::store::Label;
 use crate::{

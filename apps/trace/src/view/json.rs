@@ -3,13 +3,13 @@
 use alloc::string::String;
 
 use base::NodeId;
+use protobuf::Field;
 use serde::Serialize;
 
 use super::{Row, Trace};
 use crate::json::{self, Array, Text};
-use crate::otlp::protobuf::Field;
+use crate::otlp::Attributes;
 use crate::otlp::schema::{event, span};
-use crate::otlp::to_json::Attributes;
 use crate::{Relation, SpanId, Threshold, TraceId};
 
 #[derive(Serialize)]

@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use super::Span;
 use crate::json::{self, Text};
+use crate::otlp::Attributes;
 use crate::otlp::schema::span;
-use crate::otlp::to_json::Attributes;
 use crate::{SpanId, TraceId};
 
 /// Times are in microseconds.

@@ -3,8 +3,9 @@
 use alloc::vec::Vec;
 
 use base::{Duration, NodeId};
+use protobuf::{Field, Message};
 
-use crate::otlp::protobuf::{Field, Message};
+use crate::otlp::ReadAttribute;
 use crate::otlp::schema::{event, link, resource, span, status};
 use crate::span_data::STATUS_ERROR;
 use crate::{Relation, SpanId, SpanKind, Threshold, TraceId, keys, otlp};

@@ -1,26 +1,33 @@
 //! The wire format of Protocol Buffers, read and written in place.
 //!
-//! Generated types would allocate for every span, and could not convert to OTLP's JSON.
+//! Generated types would allocate for every field, and could not convert to JSON.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
-pub(crate) const VARINT: u8 = 0;
-pub(crate) const FIXED64: u8 = 1;
-pub(crate) const DELIMITED: u8 = 2;
-pub(crate) const FIXED32: u8 = 5;
+/// The wire type of most integers.
+pub const VARINT: u8 = 0;
+/// The wire type of eight bytes.
+pub const FIXED64: u8 = 1;
+/// The wire type of strings, messages and packed lists.
+pub const DELIMITED: u8 = 2;
+/// The wire type of four bytes.
+pub const FIXED32: u8 = 5;
 
 /// The tag of a field up to number 15, which has one byte.
-pub(crate) const fn short_tag(field: u8, wire_type: u8) -> u8 {
+#[inline]
+pub const fn short_tag(field: u8, wire_type: u8) -> u8 {
     field << 3 | wire_type
 }
 
 /// Appends fields to a message.
 #[derive(Debug)]
-pub(crate) struct Encoder<'a>(pub(crate) &'a mut Vec<u8>);
+pub struct Encoder<'a>(pub &'a mut Vec<u8>);
 
 impl Encoder<'_> {
-    pub(super) fn varint(&mut self, mut value: u64) {
+    /// Appends a number without a tag.
+    #[inline]
+    pub fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.0.push(value as u8 | 0x80);
             value >>= 7;
@@ -28,22 +35,26 @@ impl Encoder<'_> {
         self.0.push(value as u8);
     }
 
+    #[inline]
     fn tag(&mut self, field: u8, wire_type: u8) {
         self.varint(u64::from(field) << 3 | u64::from(wire_type));
     }
 
-    pub(crate) fn integer(&mut self, field: u8, value: u64) -> &mut Self {
+    /// Appends an integer, a boolean or an enumeration, even if it is 0.
+    pub fn integer(&mut self, field: u8, value: u64) -> &mut Self {
         self.tag(field, VARINT);
         self.varint(value);
         self
     }
 
-    pub(crate) fn fixed64(&mut self, field: u8, value: u64) -> &mut Self {
+    /// Appends a number in eight bytes.
+    pub fn fixed64(&mut self, field: u8, value: u64) -> &mut Self {
         self.tag(field, FIXED64);
         self.raw(&value.to_le_bytes())
     }
 
-    pub(crate) fn bytes(&mut self, field: u8, bytes: &[u8]) -> &mut Self {
+    /// Appends bytes or an encoded message, even if they are empty.
+    pub fn bytes(&mut self, field: u8, bytes: &[u8]) -> &mut Self {
         if field < 16 && bytes.len() < 0x80 {
             self.array([short_tag(field, DELIMITED), bytes.len() as u8]);
         } else {
@@ -53,18 +64,20 @@ impl Encoder<'_> {
         self.raw(bytes)
     }
 
-    pub(crate) fn text(&mut self, field: u8, text: &str) -> &mut Self {
+    /// Appends a string.
+    #[inline]
+    pub fn text(&mut self, field: u8, text: &str) -> &mut Self {
         self.bytes(field, text.as_bytes())
     }
 
     /// Appends a field whose number is in the schema.
-    pub(super) fn field(&mut self, field: Field<'_>) -> &mut Self {
+    pub fn field(&mut self, field: Field<'_>) -> &mut Self {
         self.tag(field.number as u8, field.wire_type);
         self.untagged(field)
     }
 
     /// Appends only its value, as in a packed list.
-    pub(super) fn untagged(&mut self, field: Field<'_>) -> &mut Self {
+    pub fn untagged(&mut self, field: Field<'_>) -> &mut Self {
         match field.wire_type {
             FIXED64 => return self.array(field.bits.to_le_bytes()),
             FIXED32 => return self.array((field.bits as u32).to_le_bytes()),
@@ -75,27 +88,28 @@ impl Encoder<'_> {
     }
 
     /// Appends bytes that are already encoded.
-    pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+    #[inline]
+    pub fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
     /// The same with a few stores instead of a call.
     #[inline(always)]
-    pub(crate) fn array<const N: usize>(&mut self, bytes: [u8; N]) -> &mut Self {
+    pub fn array<const N: usize>(&mut self, bytes: [u8; N]) -> &mut Self {
         self.0.extend_from_slice(&bytes);
         self
     }
 
     /// Starts a nested message or a string. Pass the result to [`Encoder::close`].
-    pub(crate) fn open(&mut self, field: u8) -> usize {
+    pub fn open(&mut self, field: u8) -> usize {
         self.tag(field, DELIMITED);
         self.0.push(0);
         self.0.len()
     }
 
     /// Fills in the length. Most lengths fit the one byte that was reserved; otherwise the content moves.
-    pub(crate) fn close(&mut self, mut start: usize) -> &mut Self {
+    pub fn close(&mut self, mut start: usize) -> &mut Self {
         let mut length = self.0.len() - start;
         while length >= 0x80 {
             self.0.insert(start - 1, length as u8 | 0x80);
@@ -107,6 +121,7 @@ impl Encoder<'_> {
 }
 
 impl core::fmt::Write for Encoder<'_> {
+    #[inline]
     fn write_str(&mut self, text: &str) -> core::fmt::Result {
         self.raw(text.as_bytes());
         Ok(())
@@ -115,40 +130,46 @@ impl core::fmt::Write for Encoder<'_> {
 
 /// A field of a message. The default is what an absent field means.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Field<'a> {
-    pub(crate) number: u64,
-    pub(crate) wire_type: u8,
+pub struct Field<'a> {
+    /// Its number; 0 if it is absent.
+    pub number: u64,
+    /// How it is encoded.
+    pub wire_type: u8,
     /// The value, unless the field is delimited.
-    pub(crate) bits: u64,
+    pub bits: u64,
     /// The content, if it is.
-    pub(crate) bytes: &'a [u8],
+    pub bytes: &'a [u8],
 }
 
 impl<'a> Field<'a> {
     /// The content as text; empty if it is not UTF-8.
-    pub(crate) fn text(self) -> &'a str {
+    #[inline]
+    pub fn text(self) -> &'a str {
         core::str::from_utf8(self.bytes).unwrap_or_default()
     }
 
-    pub(crate) fn message(self) -> Message<'a> {
+    /// The content as a nested message.
+    #[inline]
+    pub fn message(self) -> Message<'a> {
         Message(self.bytes)
     }
 }
 
 /// The fields of a message. Iteration stops in front of a malformed one, so that bytes remain.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Message<'a>(pub(crate) &'a [u8]);
+pub struct Message<'a>(pub &'a [u8]);
 
 impl<'a> Message<'a> {
     /// A field that is not repeated. If it occurs several times, the last one counts.
     #[inline(never)]
-    pub(crate) fn get(&self, number: u8) -> Field<'a> {
+    pub fn get(&self, number: u8) -> Field<'a> {
         self.all(number).last().unwrap_or_default()
     }
 
     /// The number of the next field and the range of its content, which need not have arrived, if it is
     /// delimited.
-    pub(super) fn peek_delimited(&self) -> Option<(u64, Range<usize>)> {
+    #[inline]
+    pub fn peek_delimited(&self) -> Option<(u64, Range<usize>)> {
         let mut rest = self.0;
         let field = take_tag(&mut rest).filter(|field| field.wire_type == DELIMITED)?;
         let length = usize::try_from(varint(&mut rest)?).ok()?;
@@ -156,8 +177,9 @@ impl<'a> Message<'a> {
         Some((field.number, start..start.checked_add(length)?))
     }
 
-    /// All values of a repeated field.
-    pub(crate) fn all(&self, number: u8) -> impl Iterator<Item = Field<'a>> + use<'a> {
+    /// All values of a repeated field. For numbers, which may be packed, see [`crate::Definition::values`].
+    #[inline]
+    pub fn all(&self, number: u8) -> impl Iterator<Item = Field<'a>> + use<'a> {
         self.clone().filter(move |field| field.number == u64::from(number))
     }
 }
@@ -181,7 +203,7 @@ fn take_tag<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
 }
 
 #[inline(always)]
-pub(super) fn take_value<'a>(mut field: Field<'a>, rest: &mut &'a [u8]) -> Option<Field<'a>> {
+pub(crate) fn take_value<'a>(mut field: Field<'a>, rest: &mut &'a [u8]) -> Option<Field<'a>> {
     match field.wire_type {
         VARINT => field.bits = varint(rest)?,
         FIXED64 => field.bits = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
@@ -195,6 +217,7 @@ pub(super) fn take_value<'a>(mut field: Field<'a>, rest: &mut &'a [u8]) -> Optio
     Some(field)
 }
 
+#[inline]
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let (mut value, mut shift) = (0, 0);
     loop {

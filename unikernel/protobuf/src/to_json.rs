@@ -1,14 +1,16 @@
-//! Converts protobuf to OTLP's JSON: IDs are hexadecimal, and 64-bit integers are strings.
+//! Converts protobuf to JSON: IDs are hexadecimal, and 64-bit integers are strings.
+
+use alloc::string::String;
+use core::fmt;
 
 use base64ct::{Base64, Encoding};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-use super::protobuf::{Field, Message};
-use super::schema::{DEPTH_MAX, Schema, Type, any_value, key_value};
-use crate::json::Array;
+use crate::schema::{DEPTH_MAX, Schema, Type};
+use crate::wire::{Field, Message};
 
 /// A message, and how deeply it is nested.
-pub(super) struct Object<'a>(pub &'a Schema, pub Message<'a>, pub usize);
+pub struct Object<'a>(pub &'a Schema, pub Message<'a>, pub usize);
 
 impl Serialize for Object<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -30,7 +32,7 @@ impl Serialize for Object<'_> {
 }
 
 /// A field, and the depth of its message.
-pub(super) struct Value<'a>(pub Type, pub Field<'a>, pub usize);
+pub struct Value<'a>(pub Type, pub Field<'a>, pub usize);
 
 impl Serialize for Value<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
@@ -38,8 +40,12 @@ impl Serialize for Value<'_> {
         match kind {
             Type::Text => out.serialize_str(field.text()),
             Type::Id(_) => out.serialize_str(&hex::encode(field.bytes)),
-            Type::Bytes => out.serialize_str(&Base64::encode_string(field.bytes)),
+            Type::Bytes => out.collect_str(&InBase64(field.bytes)),
             Type::Bool => out.serialize_bool(field.bits != 0),
+            Type::Enum(names) => match names.get(field.bits as u32 as usize) {
+                Some(name) => out.serialize_str(name),
+                None => out.serialize_i64((field.bits as i32).into()),
+            },
             Type::Uint32 | Type::Fixed32 => out.serialize_u32(field.bits as u32),
             Type::Sint32 => {
                 out.serialize_i64(i64::from(field.bits as u32 >> 1) ^ -(field.bits as i64 & 1))
@@ -60,24 +66,27 @@ impl Serialize for Value<'_> {
     }
 }
 
-/// The attributes in a field of a message, as a plain object. Arrays, maps and bytes keep OTLP's form.
-pub(crate) struct Attributes<'a>(pub Message<'a>, pub u8);
+/// An array whose elements are computed while they are written.
+pub struct Array<F>(pub F);
 
-impl Serialize for Attributes<'_> {
+impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Array<F> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_map(None)?;
-        for pair in self.0.all(self.1).map(Field::message) {
-            object.serialize_key(pair.get(key_value::KEY).text())?;
-            let value = pair.get(key_value::VALUE).message();
-            let field = value.clone().last().unwrap_or_default();
-            match u8::try_from(field.number) {
-                Ok(any_value::STRING) => object.serialize_value(&Value(Type::Text, field, 0)),
-                Ok(any_value::BOOL) => object.serialize_value(&Value(Type::Bool, field, 0)),
-                Ok(any_value::DOUBLE) => object.serialize_value(&Value(Type::Double, field, 0)),
-                Ok(any_value::INT) => object.serialize_value(&field.bits.cast_signed()),
-                _ => object.serialize_value(&Object(&any_value::SCHEMA, value, 0)),
-            }?;
-        }
-        object.end()
+        serializer.collect_seq(self.0())
+    }
+}
+
+/// Displays bytes in pieces, so that a large value needs no second copy.
+struct InBase64<'a>(&'a [u8]);
+
+impl fmt::Display for InBase64<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.chunks(3 * 1024).try_for_each(|piece| f.write_str(&Base64::encode_string(piece)))
+    }
+}
+
+impl Schema {
+    /// A message as JSON, with exactly the known fields that are present in it.
+    pub fn to_json(&self, message: &[u8]) -> String {
+        serde_json::to_string(&Object(self, Message(message), 0)).expect("all keys are strings")
     }
 }

@@ -1,4 +1,4 @@
-//! Reads OTLP's JSON in pieces. `serde_json` cannot pause within a document, and a batch of some megabytes
+//! Reads JSON in pieces. `serde_json` cannot pause within a document, and a batch of some megabytes
 //! would hold up a node for longer than its heartbeats allow.
 
 use alloc::format;
@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 
 use base64ct::{Base64, Encoding};
 
-use super::protobuf::{Encoder, Field};
-use super::reader::{Invalid, PIECE_BYTES, Sink, whole_characters};
-use super::schema::{DEPTH_MAX, Definition, Schema, Type};
+use crate::schema::{DEPTH_MAX, Definition, Schema, Type};
+use crate::sink::{Invalid, PIECE_BYTES, Sink, whole_characters};
+use crate::wire::{Encoder, Field};
 
 /// Maximum length of a number.
 const WORD_MAX_BYTES: usize = 400;
@@ -21,7 +21,7 @@ enum Position {
     /// All values of a repeated field.
     List(&'static Definition),
     Value(&'static Definition),
-    /// Part of an unknown field, which OTLP requires receivers to ignore.
+    /// Part of an unknown field, which is ignored.
     Unknown,
 }
 
@@ -51,7 +51,8 @@ enum Token {
     },
 }
 
-pub(super) struct JsonReader {
+/// Reads one document. Unknown fields and nulls are ignored.
+pub struct JsonReader {
     /// The objects and arrays that are open, each with the byte that closes it.
     open: Vec<(Position, u8)>,
     /// Whether the innermost one has no member yet.
@@ -65,12 +66,15 @@ pub(super) struct JsonReader {
     is_continued: bool,
     /// The first half of a surrogate pair, if `text` ends with its replacement character.
     surrogate: Option<u16>,
+    /// Whether bytes may also have the alphabet for URLs, or lack their padding.
+    pub(crate) takes_any_base64: bool,
     line: usize,
     offset: usize,
 }
 
 impl JsonReader {
-    pub(super) fn new(schema: &'static Schema) -> JsonReader {
+    /// A reader for a message of this kind.
+    pub fn new(schema: &'static Schema) -> JsonReader {
         JsonReader {
             open: Vec::new(),
             is_empty: false,
@@ -80,13 +84,30 @@ impl JsonReader {
             text: Vec::new(),
             is_continued: false,
             surrogate: None,
+            takes_any_base64: false,
             line: 1,
             offset: 0,
         }
     }
 
-    pub(super) fn read(&mut self, mut bytes: &[u8], sink: &mut Sink) -> Result<(), String> {
-        self.offset += bytes.len();
+    /// Reads the next piece, which may end anywhere.
+    ///
+    /// # Errors
+    /// What is wrong, and where. The reader cannot be used after that.
+    pub fn read(&mut self, mut bytes: &[u8], sink: &mut dyn Sink) -> Result<(), String> {
+        while !bytes.is_empty() {
+            bytes = &bytes[self.read_to_end(bytes, sink)?..];
+        }
+        Ok(())
+    }
+
+    /// Stops after the end of the document. Returns how many bytes it has taken.
+    pub(crate) fn read_to_end(
+        &mut self,
+        mut bytes: &[u8],
+        sink: &mut dyn Sink,
+    ) -> Result<usize, String> {
+        let start = self.offset;
         while let Some(&byte) = bytes.first() {
             let taken = match self.token {
                 Token::None => self.take_punctuation(byte, sink).map(|()| 1),
@@ -94,22 +115,27 @@ impl JsonReader {
                 Token::Text => self.take_text(bytes, sink),
                 Token::Escape | Token::Unit { .. } => self.take_escape(byte).map(|()| 1),
             };
-            let offset = self.offset - bytes.len();
-            let locate = |error| format!("{error} at line {}, byte {offset}", self.line);
-            bytes = &bytes[taken.map_err(locate)?..];
+            let locate = |error| format!("{error} at line {}, byte {}", self.line, self.offset);
+            let taken = taken.map_err(locate)?;
+            (bytes, self.offset) = (&bytes[taken..], self.offset + taken);
+            if self.is_complete() {
+                break;
+            }
         }
-        Ok(())
+        Ok(self.offset - start)
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    /// Whether the document has ended.
+    pub fn is_complete(&self) -> bool {
         self.open.is_empty() && self.expected == Expected::Comma
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    /// The size of its buffer.
+    pub fn memory_bytes(&self) -> usize {
         self.text.capacity()
     }
 
-    fn take_punctuation(&mut self, byte: u8, sink: &mut Sink) -> Result<(), Invalid> {
+    fn take_punctuation(&mut self, byte: u8, sink: &mut dyn Sink) -> Result<(), Invalid> {
         match (byte, self.expected) {
             (b'"', Expected::Name | Expected::Value) => self.token = Token::Text,
             (b':', Expected::Colon) => self.expected = Expected::Value,
@@ -137,7 +163,7 @@ impl JsonReader {
         Ok(())
     }
 
-    fn descend(&mut self, byte: u8, sink: &mut Sink) -> Result<(), Invalid> {
+    fn descend(&mut self, byte: u8, sink: &mut dyn Sink) -> Result<(), Invalid> {
         match (self.next, byte) {
             _ if self.open.len() == 2 * DEPTH_MAX => return Err(Invalid::Depth),
             (Position::Value(field @ Definition { value: Type::Nested(_), .. }), b'{') => {
@@ -168,7 +194,7 @@ impl JsonReader {
         }
     }
 
-    fn take_word(&mut self, bytes: &[u8], sink: &mut Sink) -> Result<usize, Invalid> {
+    fn take_word(&mut self, bytes: &[u8], sink: &mut dyn Sink) -> Result<usize, Invalid> {
         let end = bytes.iter().position(|byte| matches!(byte, 0..=b' ' | b',' | b'}' | b']'));
         self.text.extend_from_slice(&bytes[..end.unwrap_or(bytes.len())]);
         if self.text.len() > WORD_MAX_BYTES {
@@ -186,7 +212,7 @@ impl JsonReader {
         Ok(end)
     }
 
-    fn take_text(&mut self, bytes: &[u8], sink: &mut Sink) -> Result<usize, Invalid> {
+    fn take_text(&mut self, bytes: &[u8], sink: &mut dyn Sink) -> Result<usize, Invalid> {
         let end = bytes.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..b' '));
         let (run, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
         self.surrogate.take_if(|_| bytes[0] != b'\\');
@@ -210,7 +236,7 @@ impl JsonReader {
     }
 
     /// Passes on the start of a long string. The last bytes stay, because a surrogate may replace them.
-    fn pass_piece(&mut self, sink: &mut Sink) -> Result<(), Invalid> {
+    fn pass_piece(&mut self, sink: &mut dyn Sink) -> Result<(), Invalid> {
         let mut piece = &self.text[..self.text.len() / 4 * 4 - 4];
         match self.next {
             Position::Value(field @ Definition { value: Type::Text | Type::Bytes, .. }) => {
@@ -221,7 +247,7 @@ impl JsonReader {
                 if !self.is_continued {
                     sink.open(field)?;
                 }
-                sink.piece(field, content(field, piece, &mut Vec::new())?);
+                sink.piece(field, content(field, self.takes_any_base64, piece, &mut Vec::new())?);
             }
             Position::Unknown => {}
             _ => return Err(self.mismatch()),
@@ -231,7 +257,7 @@ impl JsonReader {
         Ok(())
     }
 
-    fn end_text(&mut self, text: &[u8], sink: &mut Sink) -> Result<(), Invalid> {
+    fn end_text(&mut self, text: &[u8], sink: &mut dyn Sink) -> Result<(), Invalid> {
         self.token = Token::None;
         let is_continued = core::mem::take(&mut self.is_continued);
         if self.expected == Expected::Name {
@@ -242,7 +268,7 @@ impl JsonReader {
         self.expected = Expected::Comma;
         match self.next {
             Position::Value(field) if is_continued => {
-                sink.piece(field, content(field, text, &mut Vec::new())?);
+                sink.piece(field, content(field, self.takes_any_base64, text, &mut Vec::new())?);
                 sink.close(field);
                 Ok(())
             }
@@ -250,7 +276,10 @@ impl JsonReader {
                 field @ Definition { value: Type::Text | Type::Bytes | Type::Id(_), .. },
             ) => sink.value(
                 field,
-                Field { bytes: content(field, text, &mut Vec::new())?, ..field.empty() },
+                Field {
+                    bytes: content(field, self.takes_any_base64, text, &mut Vec::new())?,
+                    ..field.empty()
+                },
             ),
             Position::Value(field) => pass_number(field, text, sink),
             Position::Unknown => Ok(()),
@@ -267,7 +296,8 @@ impl JsonReader {
             )) => schema.0,
             _ => &[],
         };
-        match fields.iter().find(|field| field.name.as_bytes() == name) {
+        let exact = fields.iter().find(|field| field.name.as_bytes() == name);
+        match exact.or_else(|| fields.iter().find(|field| is_camel_case_of(field.name, name))) {
             Some(field) if field.is_repeated => Position::List(field),
             Some(field) => Position::Value(field),
             None => Position::Unknown,
@@ -313,6 +343,7 @@ impl JsonReader {
 /// The bytes that a string stands for.
 fn content<'a>(
     field: &Definition,
+    takes_any_base64: bool,
     text: &'a [u8],
     buffer: &'a mut Vec<u8>,
 ) -> Result<&'a [u8], Invalid> {
@@ -322,14 +353,43 @@ fn content<'a>(
         Type::Id(bytes) => {
             hex::decode(text).ok().filter(|id| [0, bytes.into()].contains(&id.len()))
         }
-        Type::Bytes => Base64::decode_vec(text).ok(),
+        Type::Bytes => match Base64::decode_vec(text) {
+            Err(_) if takes_any_base64 => Base64::decode_vec(&standard_base64(text)).ok(),
+            decoded => decoded.ok(),
+        },
         _ => return Ok(text.as_bytes()),
     };
     *buffer = decoded.ok_or(invalid)?;
     Ok(buffer)
 }
 
-fn pass_number(field: &'static Definition, word: &[u8], sink: &mut Sink) -> Result<(), Invalid> {
+fn standard_base64(text: &str) -> String {
+    let mut standard = String::new();
+    for index in 0..text.len().next_multiple_of(4) {
+        standard.push(match text.as_bytes().get(index) {
+            Some(b'-') => '+',
+            Some(b'_') => '/',
+            Some(&other) => other.into(),
+            None => '=',
+        });
+    }
+    standard
+}
+
+fn is_camel_case_of(name: &str, candidate: &[u8]) -> bool {
+    let mut letters = name.bytes();
+    let mut next = || match letters.next()? {
+        b'_' => Some(letters.next()?.to_ascii_uppercase()),
+        letter => Some(letter),
+    };
+    candidate.iter().all(|letter| next() == Some(*letter)) && next().is_none()
+}
+
+fn pass_number(
+    field: &'static Definition,
+    word: &[u8],
+    sink: &mut dyn Sink,
+) -> Result<(), Invalid> {
     let bits = bits(field.value, word).ok_or(Invalid::Value(field.name))?;
     let value = Field { bits, ..field.empty() };
     if !field.is_packed() {
@@ -343,6 +403,12 @@ fn bits(kind: Type, word: &[u8]) -> Option<u64> {
     let text = str::from_utf8(word).ok().filter(|text| text.len() <= WORD_MAX_BYTES)?;
     Some(match kind {
         Type::Bool => text.parse::<bool>().ok()?.into(),
+        Type::Enum(names) => match names.iter().position(|name| *name == text) {
+            Some(number) => number as u64,
+            None => {
+                text.parse::<i64>().ok().filter(|it| i32::try_from(*it).is_ok())?.cast_unsigned()
+            }
+        },
         Type::Uint32 | Type::Fixed32 => text.parse::<u32>().ok()?.into(),
         Type::Uint64 | Type::Fixed64 => text.parse().ok()?,
         Type::Int64 | Type::Sfixed64 => text.parse::<i64>().ok()?.cast_unsigned(),

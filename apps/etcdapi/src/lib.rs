@@ -1,0 +1,87 @@
+//! The API of etcd 3.5 as tables: a module for each message, and the methods that are served.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+mod messages;
+
+pub use messages::*;
+
+const ONE: bool = false;
+const STREAM: bool = true;
+
+macro_rules! methods {
+    ($($name:ident $service:literal $gateway_paths:tt
+        $requests:ident $request:ident -> $responses:ident $response:ident;)*) => {
+        /// A method. As a number, it is an index into [`METHODS`].
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Method {
+            $(#[doc = concat!("Of the service `", $service, "`.")] $name,)*
+        }
+
+        impl Method {
+            /// All methods, in the order of their numbers.
+            pub const ALL: [Method; [$($service),*].len()] = [$(Method::$name),*];
+        }
+
+        /// The paths and messages of all methods.
+        pub static METHODS: [grpc::Method; Method::ALL.len()] = [$(grpc::Method {
+            path: concat!("/", $service, "/", stringify!($name)),
+            gateway_paths: &$gateway_paths,
+            request: &$request::SCHEMA,
+            response: &$response::SCHEMA,
+            streams_requests: $requests,
+            streams_responses: $responses,
+        }),*];
+    };
+}
+
+methods! {
+    Range "etcdserverpb.KV" ["kv/range"]
+        ONE range_request -> ONE range_response;
+    Put "etcdserverpb.KV" ["kv/put"]
+        ONE put_request -> ONE put_response;
+    DeleteRange "etcdserverpb.KV" ["kv/deleterange"]
+        ONE delete_range_request -> ONE delete_range_response;
+    Txn "etcdserverpb.KV" ["kv/txn"]
+        ONE txn_request -> ONE txn_response;
+    Compact "etcdserverpb.KV" ["kv/compaction"]
+        ONE compaction_request -> ONE compaction_response;
+    Watch "etcdserverpb.Watch" ["watch"]
+        STREAM watch_request -> STREAM watch_response;
+    LeaseGrant "etcdserverpb.Lease" ["lease/grant"]
+        ONE lease_grant_request -> ONE lease_grant_response;
+    LeaseRevoke "etcdserverpb.Lease" ["lease/revoke", "kv/lease/revoke"]
+        ONE lease_revoke_request -> ONE lease_revoke_response;
+    LeaseKeepAlive "etcdserverpb.Lease" ["lease/keepalive"]
+        STREAM lease_keep_alive_request -> STREAM lease_keep_alive_response;
+    LeaseTimeToLive "etcdserverpb.Lease" ["lease/timetolive", "kv/lease/timetolive"]
+        ONE lease_time_to_live_request -> ONE lease_time_to_live_response;
+    LeaseLeases "etcdserverpb.Lease" ["lease/leases", "kv/lease/leases"]
+        ONE lease_leases_request -> ONE lease_leases_response;
+    MemberList "etcdserverpb.Cluster" ["cluster/member/list"]
+        ONE member_list_request -> ONE member_list_response;
+    Status "etcdserverpb.Maintenance" ["maintenance/status"]
+        ONE status_request -> ONE status_response;
+    Alarm "etcdserverpb.Maintenance" ["maintenance/alarm"]
+        ONE alarm_request -> ONE alarm_response;
+    Defragment "etcdserverpb.Maintenance" ["maintenance/defragment"]
+        ONE defragment_request -> ONE defragment_response;
+    Authenticate "etcdserverpb.Auth" ["auth/authenticate"]
+        ONE authenticate_request -> ONE authenticate_response;
+    AuthStatus "etcdserverpb.Auth" ["auth/status"]
+        ONE auth_status_request -> ONE auth_status_response;
+    Lock "v3lockpb.Lock" ["lock/lock"]
+        ONE lock_request -> ONE lock_response;
+    Unlock "v3lockpb.Lock" ["lock/unlock"]
+        ONE unlock_request -> ONE unlock_response;
+    Campaign "v3electionpb.Election" ["election/campaign"]
+        ONE campaign_request -> ONE campaign_response;
+    Proclaim "v3electionpb.Election" ["election/proclaim"]
+        ONE proclaim_request -> ONE proclaim_response;
+    Leader "v3electionpb.Election" ["election/leader"]
+        ONE leader_request -> ONE leader_response;
+    Observe "v3electionpb.Election" ["election/observe"]
+        ONE leader_request -> STREAM leader_response;
+    Resign "v3electionpb.Election" ["election/resign"]
+        ONE resign_request -> ONE resign_response;
+}
