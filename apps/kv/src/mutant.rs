@@ -11,10 +11,12 @@ pub enum Mutant {
     ClockCountsPauses,
     /// The cluster's clock catches up with the leader's wall clock.
     ClockFollowsWall,
+    /// Subscribers stay connected when their node skips entries by loading a snapshot.
+    SubscribersMissSnapshots,
 }
 
 impl Mutant {
-    /// All mutants.
+    /// The mutants that the simulator finds.
     pub const ALL: [Mutant; 4] = [
         Mutant::ExecutesRepeats,
         Mutant::ReadsDoNotWait,

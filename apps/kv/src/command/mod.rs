@@ -299,6 +299,8 @@ pub enum Read {
     Lcs(Lcs),
     /// See [`versions::wait`](crate::service::versions::wait).
     Changed(Bytes, LogIndex),
+    /// Becomes a [`Local::Subscribe`] once the node has caught up.
+    Subscribe(Subscription),
 }
 
 /// The arguments of `BITPOS`.

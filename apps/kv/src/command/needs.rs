@@ -133,7 +133,7 @@ impl Read {
             Read::Lcs(lcs) => lcs.keys.iter().all(reads),
             Read::Keys(_) | Read::Scan(_) if !is_in_transaction => true,
             Read::Keys(_) | Read::Scan(_) | Read::RandomKey => rights.allow_all_keys(Access::Read),
-            Read::DbSize | Read::Time => true,
+            Read::DbSize | Read::Time | Read::Subscribe(_) => true,
         }
     }
 }

@@ -40,7 +40,7 @@ impl Read {
             Read::Get(_) | Read::StrLen(_) | Read::Ttl(_) | Read::PTtl(_) | Read::Type(_) => 1,
             Read::ExpireTime(_) | Read::PExpireTime(_) | Read::Object(..) => 1,
             Read::GetRange(..) | Read::GetBit(..) | Read::DbSize | Read::Time => 1,
-            Read::Changed(..) => 1,
+            Read::Changed(..) | Read::Subscribe(_) => 1,
             Read::RandomKey => RANDOM_KEY_COST,
             Read::BitCount(..) | Read::BitPos(_) => BITS_COST,
             Read::Lcs(_) => limits::KV_KEYS_LISTED_MAX,
@@ -78,7 +78,7 @@ impl KvMachine {
             Read::Scan(scan) => self.scan(scan),
             Read::DbSize => Reply::count(self.len()).into(),
             // The service remembers the keys of its client.
-            Read::Watch(_) => Reply::Ok.into(),
+            Read::Watch(_) | Read::Subscribe(_) => Reply::Ok.into(),
             Read::RandomKey => self.random_key().into(),
             Read::ExpireTime(key) => {
                 self.expire_time(key, |unix_ms| unix_ms.saturating_add(500) / 1000).into()

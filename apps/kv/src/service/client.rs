@@ -307,7 +307,9 @@ impl State {
     /// Whether the client's next command must wait, because it would overtake this one or depends on it.
     fn holds_input_back(&self) -> bool {
         match self {
-            State::Reading(read) | State::Confirmed(read) => matches!(read, Read::Watch(_)),
+            State::Reading(read) | State::Confirmed(read) => {
+                matches!(read, Read::Watch(_) | Read::Subscribe(_))
+            }
             State::Deferred(local) => !matches!(local, Local::Publish(_)),
             state => state.is_blocked(),
         }
@@ -365,8 +367,11 @@ impl State {
 impl Read {
     /// The memory of a read with many keys, in bytes.
     fn size_bytes(&self) -> usize {
-        let (Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys)) = self else { return 0 };
-        size_of_words(keys)
+        match self {
+            Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => size_of_words(keys),
+            Read::Subscribe(change) => size_of_words(&change.names),
+            _ => 0,
+        }
     }
 }
 

@@ -62,9 +62,10 @@ impl KvService {
         self.now = self.now.max(now);
         let state = match command {
             Command::Local(Local::Exec) => self.end_transaction(client),
-            Command::Local(
-                local @ (Local::Subscribe(_) | Local::Publish(_) | Local::ConfigGet(_)),
-            ) => State::Deferred(local),
+            Command::Local(Local::Subscribe(change)) => self.admit_subscription(change),
+            Command::Local(local @ (Local::Publish(_) | Local::ConfigGet(_))) => {
+                State::Deferred(local)
+            }
             // Earlier commands are executed with the rights by which they were allowed.
             Command::Local(local) if local.changes_login() => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local),
@@ -156,7 +157,7 @@ impl KvService {
         State::WriteToStart(write.draft(self.grant_of(client)))
     }
 
-    fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
+    pub(super) fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
         let deadline = self.now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
         let has_deadline = !state.awaits_only_its_turn();
         let known = self.clients.get_mut(&client).expect("the caller has found the client");
@@ -393,7 +394,11 @@ impl KvService {
         };
         let (deadline, read) = (*deadline, read.clone());
         self.deadlines.remove(&(deadline.as_nanos(), client, number));
-        self.set_state(client, number, State::Confirmed(read));
+        let state = match read {
+            Read::Subscribe(change) => State::Deferred(Local::Subscribe(change)),
+            read => State::Confirmed(read),
+        };
+        self.set_state(client, number, state);
         self.list(client);
     }
 

@@ -14,6 +14,7 @@ mod client;
 mod client_queue;
 mod commands;
 mod connections;
+mod gaps;
 mod index;
 mod info;
 mod local;
@@ -192,8 +193,10 @@ pub struct KvService {
     subscribers: Index,
     /// Invariant: the numbers of distinct channels and of distinct patterns in `subscribers`.
     topics: [usize; 2],
-    /// Entries up to this one publish nothing.
+    /// The last entry that the node had when it started.
     replayed: LogIndex,
+    /// While there is no leader: from when the node counts as cut off.
+    cut_off_at: Option<Instant>,
     outputs: VecDeque<Output>,
     facts: InfoFacts,
     counters: Counters,
@@ -241,6 +244,7 @@ impl KvService {
             subscribers: Index::new(),
             topics: [0; 2],
             replayed: LogIndex(0),
+            cut_off_at: Some(now + gaps::CUT_OFF_AFTER),
             outputs: VecDeque::new(),
             facts: InfoFacts::default(),
             counters: Counters::default(),
@@ -266,7 +270,7 @@ impl KvService {
     }
 
     /// Sets the last entry that the node had when it started. Subscribers may have got the messages of the
-    /// entries up to it before the restart, so they do not get them again.
+    /// entries up to it before the restart, so subscriptions wait until the node has caught up.
     pub fn with_replayed(mut self, last: LogIndex) -> KvService {
         self.replayed = last;
         self
@@ -341,6 +345,9 @@ impl KvService {
     /// returns. Additional calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.coordinator.handle_timeout(now);
+        if self.listeners_deadline().is_some_and(|at| at <= now) {
+            self.end_listeners();
+        }
         self.settle_down(now);
     }
 
@@ -349,8 +356,16 @@ impl KvService {
         let work_left = (!self.listed.is_empty()).then_some(self.now);
         let deadline = self.deadlines.first().map(|(at, _, _)| Instant::from_nanos(*at));
         let (coordinator, named) = (self.coordinator.poll_timeout(), self.proposals.poll_timeout());
-        let memory = self.memory.poll_timeout();
-        Instant::earliest([work_left, deadline, coordinator, self.tick_at(), named, memory])
+        let (memory, listeners) = (self.memory.poll_timeout(), self.listeners_deadline());
+        Instant::earliest([
+            work_left,
+            deadline,
+            coordinator,
+            self.tick_at(),
+            named,
+            memory,
+            listeners,
+        ])
     }
 
     /// The next action for the caller. Call it until it returns `None`, after every other call.

@@ -19,7 +19,7 @@ impl KvService {
     /// Passes the events of an entry to the clients.
     #[inline(never)]
     pub(super) fn notify(&mut self, events: &Events, outcome: &mut Outcome) {
-        let publishes = self.machine.applied() > self.replayed && !self.subscribers.is_empty();
+        let publishes = !self.subscribers.is_empty();
         if events.is_flushed {
             self.wake(Cursor::all());
         }

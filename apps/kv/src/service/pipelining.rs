@@ -18,7 +18,8 @@ impl Read {
     /// Whether the client's writes wait for this read, and the read for them. It may take long, or concerns
     /// more than the data.
     pub(super) fn is_barrier(&self) -> bool {
-        self.cost() > 1 || matches!(self, Read::Watch(_) | Read::Changed(..) | Read::Time)
+        self.cost() > 1
+            || matches!(self, Read::Watch(_) | Read::Changed(..) | Read::Time | Read::Subscribe(_))
     }
 }
 

@@ -9,6 +9,7 @@ use base::limits;
 use bytes::Bytes;
 
 use super::client::Client;
+use super::gaps::UNMATCHED;
 use super::index::Cursor;
 use super::subscriptions::PATTERNS;
 use super::{ClientId, KvService, Output};
@@ -80,8 +81,12 @@ impl KvService {
         while let Some(entry) = patterns.next(&self.subscribers) {
             patterns.skip_position();
             let pattern = self.topic_of(entry);
-            if matcher.matches(pattern, channel) == Ok(true) {
-                receivers += self.deliver_at(entry.0, Some(&pattern.clone()), channel, text);
+            match matcher.matches(pattern, channel) {
+                Ok(true) => {
+                    receivers += self.deliver_at(entry.0, Some(&pattern.clone()), channel, text)
+                }
+                Ok(false) => {}
+                Err(_) => self.end_subscribers(Cursor::at(entry.0), &UNMATCHED),
             }
         }
         receivers

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use sessions::{Clock, Message, Proposals, StateMachine};
 
 use super::client_queue::{NOT_EXECUTED, UNKNOWN_OUTCOME};
+use super::gaps::CUT_OFF_AFTER;
 use super::index::Cursor;
 use super::{ClientId, KvService, Output, Proposal, ProposalError, WriteError};
 use crate::command::Write;
@@ -69,6 +70,7 @@ impl KvService {
     /// Reports the current leader and term, as known by this node. Call this after every change.
     pub fn handle_leader(&mut self, leader: Option<NodeId>, term: Term, now: Instant) {
         self.coordinator.handle_leader(leader, term, now);
+        self.cut_off_at = leader.is_none().then(|| self.cut_off_at.unwrap_or(now + CUT_OFF_AFTER));
         self.settle_down(now);
     }
 

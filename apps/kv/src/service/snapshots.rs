@@ -3,6 +3,9 @@
 use base::Instant;
 
 use super::KvService;
+use super::gaps::SKIPPED;
+use super::index::Cursor;
+use crate::Mutant;
 use crate::machine::{KvMachine, RestoreError, Restored};
 
 impl KvService {
@@ -13,7 +16,7 @@ impl KvService {
         &mut self.machine
     }
 
-    /// Completes the restore. This is transparent to clients: a pending write is answered if the snapshot
+    /// Completes the restore. Subscribers are disconnected. A pending write is answered if the snapshot
     /// includes it, and sent again otherwise. Clients are served again by [`set_policy`](Self::set_policy),
     /// which must follow.
     ///
@@ -31,6 +34,9 @@ impl KvService {
         self.coordinator.observe_clock(self.machine.sessions(), now);
         self.coordinator.set_first_release(self.machine.settings().version == 0);
         self.coordinator.handle_snapshot(self.machine.sessions(), self.now);
+        if to > from && !self.machine.has_bug(Mutant::SubscribersMissSnapshots) {
+            self.end_subscribers(Cursor::all(), &SKIPPED);
+        }
         // Reads have waited for the data, and any key may have changed.
         for (id, client) in self.clients.iter_mut() {
             if !client.slots.is_empty() && !core::mem::replace(&mut client.is_listed, true) {

@@ -46,7 +46,7 @@ pub fn delete(key: Bytes, condition: SetCondition) -> Command {
 /// not contain the value, because thousands of clients may get it at once.
 ///
 /// The first comparison is a linearizable read, which fails without a majority. After it, there is no
-/// deadline: cancel the command with [`KvService::close`].
+/// deadline while the node has a leader: cancel the command with [`KvService::close`].
 pub fn wait(key: Bytes, version: LogIndex) -> Command {
     Read::Changed(key, version).into()
 }

@@ -26,15 +26,6 @@ fn a_transaction_publishes_only_if_it_is_executed() {
 }
 
 #[test]
-fn replayed_entries_publish_nothing() {
-    let mut server = Server::upgraded(2);
-    server.service = server.service.with_replayed(LogIndex(3));
-    server.ask(2, "SUBSCRIBE __keyevent@0__:set");
-    server.ask(1, "CONFIG SET notify-keyspace-events EA\nSET old 1\nSET new 1");
-    assert_eq!(server.ask(2, ""), "*3 $7 message $18 __keyevent@0__:set $3 new");
-}
-
-#[test]
 fn commands_do_not_overtake_a_subscription() {
     let mut server = Server::upgraded(1);
     assert!(

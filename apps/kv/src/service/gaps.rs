@@ -1,0 +1,66 @@
+//! No client that listens for changes misses one without being told.
+//!
+//! A transaction or a script can publish on any channel, so a gap in the log concerns all subscribers.
+
+use base::{Duration, Instant, limits};
+
+use super::client::{Phase, State};
+use super::client_queue::NOT_READ;
+use super::index::Cursor;
+use super::{KvService, Token};
+use crate::command::{Local, Read, Subscription};
+use crate::resp::Reply;
+
+/// A node counts as cut off after this long without a leader: when its commands fail, too.
+pub(super) const CUT_OFF_AFTER: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
+
+pub(super) const SKIPPED: Reply = Reply::error(
+    "ERR disconnected: this node has skipped messages by loading a snapshot; subscribe and read again",
+);
+pub(super) const UNMATCHED: Reply =
+    Reply::error("ERR disconnected: matching the patterns on this node is too much work");
+const CUT_OFF: Reply = Reply::error(
+    "ERR disconnected: this node has no leader and may miss messages; subscribe and read again",
+);
+
+impl KvService {
+    /// A node that may be far behind catches up before it adds a subscription. So a subscriber does not get
+    /// messages again that it has got before a restart, and does not settle on a node that is cut off.
+    pub(super) fn admit_subscription(&self, change: Subscription) -> State {
+        let is_behind = self.machine.applied() < self.replayed || self.cut_off_at.is_some();
+        match change.is_added && is_behind {
+            true => State::ReadToStart(Read::Subscribe(change)),
+            false => State::Deferred(Local::Subscribe(change)),
+        }
+    }
+
+    /// When to give up on the clients that listen, unless a leader appears.
+    pub(super) fn listeners_deadline(&self) -> Option<Instant> {
+        self.cut_off_at.filter(|_| !self.subscribers.is_empty() || !self.waiting.is_empty())
+    }
+
+    /// Tells all clients that listen that this node is cut off.
+    #[cold]
+    pub(super) fn end_listeners(&mut self) {
+        self.end_subscribers(Cursor::all(), &CUT_OFF);
+        while let Some((_, client, number)) = self.waiting.pop_first() {
+            self.end_read(client, number, NOT_READ.into());
+        }
+    }
+
+    /// Closes the connections of these subscribers, after all that they have got so far and an error.
+    #[cold]
+    pub(super) fn end_subscribers(&mut self, mut cursor: Cursor, error: &Reply) {
+        while let Some((_, id, _)) = cursor.next(&self.subscribers) {
+            self.unsubscribe_all(id);
+            // Last in the queue, so that it is not taken for the reply to a pending write.
+            if self.client(id).wants_input() {
+                self.enqueue(id, State::Answered(error.clone().into()), Token::NONE);
+            }
+            if let phase @ Phase::Open = &mut self.client(id).phase {
+                *phase = Phase::Finishing;
+            }
+            self.list(id);
+        }
+    }
+}
