@@ -34,6 +34,10 @@ pub enum Reply {
     Text(Bytes),
     /// A message that the client gets without having sent a command.
     Push(Vec<Reply>),
+    /// A floating-point number, as text.
+    Double(Bytes),
+    /// Members, each followed by its score. RESP3 has an array for each pair.
+    Pairs(Vec<Reply>),
 }
 
 impl Reply {
@@ -58,13 +62,15 @@ impl Reply {
             Reply::Ok | Reply::Simple(_) | Reply::Integer(_) | Reply::Nil | Reply::NilArray => {
                 size_of::<Reply>()
             }
-            Reply::Error(bytes) | Reply::Bulk(bytes) | Reply::Text(bytes) => {
-                size_of::<Reply>() + bytes.len()
-            }
+            Reply::Error(bytes)
+            | Reply::Bulk(bytes)
+            | Reply::Text(bytes)
+            | Reply::Double(bytes) => size_of::<Reply>() + bytes.len(),
             Reply::Array(replies)
             | Reply::Set(replies)
             | Reply::Map(replies)
-            | Reply::Push(replies) => {
+            | Reply::Push(replies)
+            | Reply::Pairs(replies) => {
                 size_of::<Reply>() + replies.iter().map(Reply::size_bytes).sum::<usize>()
             }
         }

@@ -284,11 +284,14 @@ fn plain(reply: &Reply) -> String {
         Reply::Simple(text) => String::from(*text),
         Reply::Error(text) => alloc::format!("error: {}", String::from_utf8_lossy(text)),
         Reply::Integer(value) => alloc::format!("{value}"),
-        Reply::Bulk(value) | Reply::Text(value) => String::from_utf8_lossy(value).into_owned(),
+        Reply::Bulk(value) | Reply::Text(value) | Reply::Double(value) => {
+            String::from_utf8_lossy(value).into_owned()
+        }
         Reply::Nil | Reply::NilArray => "(nil)".into(),
         Reply::Array(replies)
         | Reply::Set(replies)
         | Reply::Map(replies)
+        | Reply::Pairs(replies)
         | Reply::Push(replies) => replies.iter().map(plain).collect::<Vec<_>>().join("\n"),
     }
 }
@@ -299,13 +302,14 @@ fn json(reply: &Reply) -> serde_json::Value {
         Reply::Simple(text) => (*text).into(),
         Reply::Error(text) => serde_json::json!({ "error": String::from_utf8_lossy(text) }),
         Reply::Integer(value) => (*value).into(),
-        Reply::Bulk(value) | Reply::Text(value) => {
+        Reply::Bulk(value) | Reply::Text(value) | Reply::Double(value) => {
             String::from_utf8_lossy(value).into_owned().into()
         }
         Reply::Nil | Reply::NilArray => serde_json::Value::Null,
         Reply::Array(replies)
         | Reply::Set(replies)
         | Reply::Map(replies)
+        | Reply::Pairs(replies)
         | Reply::Push(replies) => replies.iter().map(json).collect(),
     }
 }

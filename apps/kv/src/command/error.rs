@@ -85,6 +85,8 @@ pub enum CommandError {
     ConfigReadOnly,
     /// `notify-keyspace-events` with an unknown letter.
     EventClass,
+    /// Another invalid argument, with the whole message.
+    Other(&'static str),
     /// A key is longer than [`limits::KEY_MAX_BYTES`].
     KeyTooLong,
     /// A value is longer than [`limits::VALUE_MAX_BYTES`].
@@ -128,6 +130,7 @@ impl CommandError {
             CommandError::ExpireTime(command) => {
                 echo("ERR invalid expire time in '", command.as_bytes(), "' command")
             }
+            CommandError::Other(text) => Reply::error(text),
             CommandError::Syntax => Reply::error("ERR syntax error"),
             CommandError::NotInteger => NOT_INTEGER,
             CommandError::DecrementOverflow => Reply::error("ERR decrement would overflow"),

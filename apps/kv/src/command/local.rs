@@ -10,7 +10,7 @@ use super::{Command, CommandError, Local, Notifications, PubSub, Write};
 use crate::resp::{Protocol, parse_i64, parse_u64};
 
 const CLIENT_HELP: &[&str] =
-    &["CLIENT ID | INFO | LIST | KILL | GETNAME | SETNAME | SETINFO | NO-EVICT | NO-TOUCH"];
+    &["CLIENT ID | INFO | LIST | KILL | GETNAME | SETNAME | SETINFO | REPLY | NO-EVICT | NO-TOUCH"];
 const COMMAND_HELP: &[&str] = &["COMMAND [COUNT | LIST | INFO | DOCS | GETKEYS]"];
 const CONFIG_HELP: &[&str] = &["CONFIG GET <pattern> | SET notify-keyspace-events <classes>"];
 const PUBSUB_HELP: &[&str] = &["PUBSUB CHANNELS | NUMSUB | NUMPAT"];
@@ -40,6 +40,34 @@ pub struct Credentials {
     pub user: Option<Bytes>,
     /// The password.
     pub password: Bytes,
+}
+
+/// Which replies a client wants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Replying {
+    /// All.
+    #[default]
+    On,
+    /// None.
+    Off,
+    /// All but the next two: those to `CLIENT REPLY SKIP` and to the command after it.
+    SkipTwo,
+    /// All but the next one.
+    SkipOne,
+}
+
+impl Replying {
+    /// Moves past a reply. Returns whether the client wants it.
+    #[inline]
+    pub(crate) fn advance(&mut self) -> bool {
+        *self = match self {
+            Replying::On => return true,
+            Replying::Off => Replying::Off,
+            Replying::SkipTwo => Replying::SkipOne,
+            Replying::SkipOne => Replying::On,
+        };
+        false
+    }
 }
 
 impl Local {
@@ -151,6 +179,15 @@ pub(super) fn client(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError
                 _ => Err(CommandError::UnrecognizedOption(args[0].clone())),
             }
         }
+        b"reply" => {
+            exact(args, 1, "client|reply")?;
+            match &lower(&args[0])[..] {
+                b"on" => Ok(Local::ClientReply(Replying::On)),
+                b"off" => Ok(Local::ClientReply(Replying::Off)),
+                b"skip" => Ok(Local::ClientReply(Replying::SkipTwo)),
+                _ => Err(CommandError::Syntax),
+            }
+        }
         b"no-evict" => exact(args, 1, "client|no-evict").and_then(|()| on_or_off(&args[0])),
         b"no-touch" => exact(args, 1, "client|no-touch").and_then(|()| on_or_off(&args[0])),
         _ => Err(CommandError::UnknownSubcommand { command: "client", name: name.clone() }),
@@ -257,5 +294,15 @@ pub(super) fn select(word: &Bytes) -> Result<Local, CommandError> {
     match integer(word)? {
         0 => Ok(Local::Select),
         _ => Err(CommandError::DbIndex),
+    }
+}
+
+/// `WAIT replicas timeout`.
+pub(super) fn wait(args: &[Bytes]) -> Result<Local, CommandError> {
+    integer(&args[0])?;
+    match parse_i64(&args[1]) {
+        Some(0..) => Ok(Local::Wait),
+        Some(_) => Err(CommandError::Other("ERR timeout is negative")),
+        None => Err(CommandError::Other("ERR timeout is not an integer or out of range")),
     }
 }

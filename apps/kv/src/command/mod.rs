@@ -8,6 +8,7 @@ mod codec;
 mod decimal;
 mod error;
 mod local;
+mod name;
 mod needs;
 mod notifications;
 mod object;
@@ -28,7 +29,7 @@ use crate::resp::Protocol;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
 pub(crate) use error::{NOT_INTEGER, STRING_TOO_LONG};
-pub use local::{ClientFilter, Credentials};
+pub use local::{ClientFilter, Credentials, Replying};
 pub use notifications::Notifications;
 pub use object::ObjectField;
 pub(crate) use parse::{fits, lower};
@@ -458,4 +459,8 @@ pub enum Local {
     ClientKill(ClientFilter),
     /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`: accepted, but without effect.
     ClientAccepted,
+    /// `CLIENT REPLY`.
+    ClientReply(Replying),
+    /// `WAIT`.
+    Wait,
 }

@@ -3,7 +3,9 @@
 use acl::{Access, Categories, Denied, Permission, Rights};
 use bytes::Bytes;
 
-use super::{Command, Local, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write};
+use super::{
+    Command, Local, ObjectField, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write,
+};
 
 /// The permission for a row of the table, with the categories that Redis gives it.
 pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> Permission {
@@ -13,8 +15,9 @@ pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> P
     let kind = match Categories::named(group) {
         Some(kind) => kind,
         None if has(&["transactions"], group) => Categories::of(&["transaction"]),
-        None if has(&["command", "select"], name) => Categories::of(&["connection"]),
+        None if has(&["command", "select", "wait"], name) => Categories::of(&["connection"]),
         None if has(&["config", "info", "time"], name) => Categories::ALL,
+        None if has(&["memory"], name) => Categories::of(&["read"]),
         None => Categories::of(&["keyspace"]),
     };
     let is_change = has(flags, "write");
@@ -46,6 +49,8 @@ impl Command {
             Command::Local(Local::ConfigGet(_)) => ("config|get", categories.and(ADMIN)),
             Command::Local(Local::ClientList(_)) => ("client|list", categories.and(ADMIN)),
             Command::Local(Local::ClientKill(_)) => ("client|kill", categories.and(ADMIN)),
+            Command::Read(Read::Object(ObjectField::Memory, _)) => ("memory|usage", categories),
+            Command::Local(Local::ClientReply(_)) => ("client|reply", categories),
             Command::Local(Local::ClientId) => ("client|id", categories),
             Command::Local(Local::ClientInfo) => ("client|info", categories),
             Command::Local(Local::ClientGetName) => ("client|getname", categories),

@@ -1,8 +1,8 @@
-//! Parser of `OBJECT`.
+//! Parsers of `OBJECT` and `MEMORY`.
 
 use bytes::Bytes;
 
-use super::parse::key;
+use super::parse::{integer, key, lower};
 use super::{Command, CommandError, Local, Read};
 
 /// What `OBJECT` says about a value.
@@ -16,6 +16,8 @@ pub enum ObjectField {
     IdleTime,
     /// `FREQ`, which is not recorded.
     Freq,
+    /// `MEMORY USAGE`.
+    Memory,
 }
 
 const HELP: &[&str] = &[
@@ -41,4 +43,22 @@ pub(super) fn object(name: &Bytes, args: &[Bytes]) -> Result<Command, CommandErr
     };
     let [word] = args else { return Err(CommandError::Arity(command)) };
     Ok(Read::Object(field, key(word)?).into())
+}
+
+/// `MEMORY USAGE key [SAMPLES count]`. The result is exact, so the count has no effect.
+pub(super) fn memory(name: &Bytes, args: &[Bytes]) -> Result<Command, CommandError> {
+    match (&lower(name)[..], args) {
+        (b"help", _) => Ok(Local::Help(&["MEMORY USAGE <key> [SAMPLES <count>]"]).into()),
+        (b"usage", []) => Err(CommandError::Arity("memory|usage")),
+        (b"usage", [word, options @ ..]) => {
+            for option in options.chunks(2) {
+                match option {
+                    [name, count] if lower(name) == b"samples" && integer(count)? >= 0 => {}
+                    _ => return Err(CommandError::Syntax),
+                }
+            }
+            Ok(Read::Object(ObjectField::Memory, key(word)?).into())
+        }
+        _ => Err(CommandError::UnknownSubcommand { command: "memory", name: name.clone() }),
+    }
 }

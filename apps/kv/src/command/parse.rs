@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use base::limits;
 use bytes::Bytes;
 
-use super::table::{self, Name, OtherTables, Spec};
+use super::name::Name;
+use super::table::{self, OtherTables, Spec};
 use super::{
     Command, CommandError, Local, Message, Read, ServiceCommand, Subscription, Transfer, Write,
 };
@@ -101,6 +102,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Info => Local::Info(args.to_vec()).into(),
         Name::Keys => Read::Keys(key(&args[0])?).into(),
         Name::Lcs => strings::lcs(args)?.into(),
+        Name::Memory => object::memory(&args[0], &args[1..])?,
         Name::MGet => Read::MGet(keys(args)?).into(),
         Name::Multi => Local::Multi.into(),
         Name::MSet => Write::MSet(pairs(args, "mset")?).into(),
@@ -139,6 +141,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Type => Read::Type(key(&args[0])?).into(),
         Name::Unsubscribe => subscription(args, false, false)?,
         Name::Unwatch => Local::Unwatch.into(),
+        Name::Wait => local::wait(args)?.into(),
         Name::Watch => Read::Watch(keys(args)?).into(),
     })
 }

@@ -2,162 +2,7 @@
 
 use acl::Permission;
 
-/// Identifies a command. The commands of the store are in alphabetical order.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Name {
-    /// `APPEND`.
-    Append,
-    /// `AUTH`.
-    Auth,
-    /// `BITCOUNT`.
-    BitCount,
-    /// `BITPOS`.
-    BitPos,
-    /// `CLIENT`.
-    Client,
-    /// `COMMAND`.
-    Command,
-    /// `CONFIG`.
-    Config,
-    /// `COPY`.
-    Copy,
-    /// `DBSIZE`.
-    DbSize,
-    /// `DECR`.
-    Decr,
-    /// `DECRBY`.
-    DecrBy,
-    /// `DEL`.
-    Del,
-    /// `DELEX`.
-    DelEx,
-    /// `DELIFEQ`.
-    DelIfEq,
-    /// `DISCARD`.
-    Discard,
-    /// `ECHO`.
-    Echo,
-    /// `EXEC`.
-    Exec,
-    /// `EXISTS`.
-    Exists,
-    /// `EXPIRE`.
-    Expire,
-    /// `EXPIREAT`.
-    ExpireAt,
-    /// `EXPIRETIME`.
-    ExpireTime,
-    /// `FLUSHALL`.
-    FlushAll,
-    /// `FLUSHDB`.
-    FlushDb,
-    /// `GET`.
-    Get,
-    /// `GETBIT`.
-    GetBit,
-    /// `GETDEL`.
-    GetDel,
-    /// `GETEX`.
-    GetEx,
-    /// `GETRANGE`.
-    GetRange,
-    /// `GETSET`.
-    GetSet,
-    /// `HELLO`.
-    Hello,
-    /// `INCR`.
-    Incr,
-    /// `INCRBY`.
-    IncrBy,
-    /// `INCRBYFLOAT`.
-    IncrByFloat,
-    /// `INFO`.
-    Info,
-    /// `KEYS`.
-    Keys,
-    /// `LCS`.
-    Lcs,
-    /// `MGET`.
-    MGet,
-    /// `MSET`.
-    MSet,
-    /// `MSETNX`.
-    MSetNx,
-    /// `MULTI`.
-    Multi,
-    /// `OBJECT`.
-    Object,
-    /// `PERSIST`.
-    Persist,
-    /// `PEXPIRE`.
-    PExpire,
-    /// `PEXPIREAT`.
-    PExpireAt,
-    /// `PEXPIRETIME`.
-    PExpireTime,
-    /// `PING`.
-    Ping,
-    /// `PSETEX`.
-    PSetEx,
-    /// `PSUBSCRIBE`.
-    PSubscribe,
-    /// `PTTL`.
-    PTtl,
-    /// `PUBLISH`.
-    Publish,
-    /// `PUBSUB`.
-    PubSub,
-    /// `PUNSUBSCRIBE`.
-    PUnsubscribe,
-    /// `QUIT`.
-    Quit,
-    /// `RANDOMKEY`.
-    RandomKey,
-    /// `RENAME`.
-    Rename,
-    /// `RENAMENX`.
-    RenameNx,
-    /// `RESET`.
-    Reset,
-    /// `SCAN`.
-    Scan,
-    /// `SELECT`.
-    Select,
-    /// `SET`.
-    Set,
-    /// `SETBIT`.
-    SetBit,
-    /// `SETEX`.
-    SetEx,
-    /// `SETNX`.
-    SetNx,
-    /// `SETRANGE`.
-    SetRange,
-    /// `STRLEN`.
-    StrLen,
-    /// `SUBSCRIBE`.
-    Subscribe,
-    /// `SUBSTR`.
-    SubStr,
-    /// `TIME`.
-    Time,
-    /// `TOUCH`.
-    Touch,
-    /// `TTL`.
-    Ttl,
-    /// `TYPE`.
-    Type,
-    /// `UNLINK`.
-    Unlink,
-    /// `UNSUBSCRIBE`.
-    Unsubscribe,
-    /// `UNWATCH`.
-    Unwatch,
-    /// `WATCH`.
-    Watch,
-    /// A command of another service.
-    Service,
-}
+use super::name::Name;
 
 /// Which arguments of a command are keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -329,6 +174,8 @@ pub static TABLE: &[Spec] = &[
         ("generic", "1.0.0", "Find all keys matching the given pattern")),
     row(Name::Lcs, "lcs", -3, READ_SLOW, Keys::FirstTwo,
         ("string", "7.0.0", "Find the longest common subsequence")),
+    row(Name::Memory, "memory", -2, CONTAINER, Keys::None,
+        ("server", "4.0.0", "Get the memory of a key")),
     row(Name::MGet, "mget", -2, READ, Keys::All,
         ("string", "1.0.0", "Get the values of all the given keys")),
     row(Name::MSet, "mset", -3, GROW_SLOW, Keys::Pairs,
@@ -405,6 +252,8 @@ pub static TABLE: &[Spec] = &[
         ("pubsub", "2.0.0", "Stop listening for messages to the given channels")),
     row(Name::Unwatch, "unwatch", 1, TRANSACTION, Keys::None,
         ("transactions", "2.2.0", "Forget about all watched keys")),
+    row(Name::Wait, "wait", 3, &["noscript"], Keys::None,
+        ("generic", "3.0.0", "Count the replicas that have all writes")),
     row(Name::Watch, "watch", -2, TRANSACTION, Keys::All,
         ("transactions", "2.2.0", "Watch keys, on which the next transaction depends")),
 ];

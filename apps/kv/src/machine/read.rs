@@ -161,6 +161,9 @@ impl KvMachine {
                 Reply::text("embstr")
             }
             ObjectField::Encoding => Reply::text("raw"),
+            ObjectField::Memory => {
+                Reply::count(self.keyspace.cells().cells_of(item) * super::CELL_BYTES)
+            }
             ObjectField::RefCount => Reply::Integer(1),
             ObjectField::IdleTime | ObjectField::Freq => NOT_RECORDED,
         }

@@ -50,7 +50,15 @@ pub fn encode(reply: &Reply, protocol: Protocol, bytes: &mut Vec<u8>) {
             bytes.extend_from_slice(text);
             bytes.extend_from_slice(b"\r\n");
         }
-        Reply::Bulk(data) | Reply::Text(data) => {
+        Reply::Double(text) if is_new => encode_line(b',', text, bytes),
+        Reply::Pairs(replies) if is_new => {
+            encode_length('*', replies.len().div_ceil(2), bytes);
+            for pair in replies.chunks(2) {
+                encode_length('*', pair.len(), bytes);
+                pair.iter().for_each(|reply| encode(reply, protocol, bytes));
+            }
+        }
+        Reply::Bulk(data) | Reply::Text(data) | Reply::Double(data) => {
             encode_length('$', data.len(), bytes);
             bytes.extend_from_slice(data);
             bytes.extend_from_slice(b"\r\n");
@@ -58,6 +66,7 @@ pub fn encode(reply: &Reply, protocol: Protocol, bytes: &mut Vec<u8>) {
         Reply::Array(replies)
         | Reply::Set(replies)
         | Reply::Map(replies)
+        | Reply::Pairs(replies)
         | Reply::Push(replies) => {
             let (kind, length) = match reply {
                 Reply::Map(_) if is_new => ('%', replies.len() / 2),

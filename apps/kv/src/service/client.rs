@@ -19,7 +19,7 @@ use super::Token;
 use super::replies::Replies;
 use super::subscriptions::Topic;
 use super::transaction::Queue;
-use crate::command::{Local, Read};
+use crate::command::{Local, Read, Replying};
 use crate::machine::{Answer, Draft};
 use crate::resp::Protocol;
 
@@ -113,6 +113,8 @@ pub struct Client {
     pub labels: Box<[u8]>,
     /// The protocol of the reply to the next command.
     pub protocol: Protocol,
+    /// Whether it wants the reply to the first pending command.
+    pub replying: Replying,
     /// When the client connected.
     pub opened_at: Instant,
     /// When the last command was received.

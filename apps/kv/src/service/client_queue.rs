@@ -63,9 +63,9 @@ impl KvService {
         let state = match command {
             Command::Local(Local::Exec) => self.end_transaction(client),
             Command::Local(Local::Subscribe(change)) => self.admit_subscription(change),
-            Command::Local(local @ (Local::Publish(_) | Local::ConfigGet(_))) => {
-                State::Deferred(local)
-            }
+            Command::Local(
+                local @ (Local::Publish(_) | Local::ConfigGet(_) | Local::ClientReply(_)),
+            ) => State::Deferred(local),
             // Earlier commands are executed with the rights by which they were allowed.
             Command::Local(local) if local.changes_login() => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local),
@@ -250,7 +250,11 @@ impl KvService {
                         None => observer.succeeded(token, entry),
                         Some(error) => observer.failed(token, entry, error),
                     });
-                    known.replies.push(answer);
+                    if known.replying.advance() || matches!(answer, Answer::Reply(Reply::Push(_))) {
+                        known.replies.push(answer);
+                    } else {
+                        self.machine.release(answer);
+                    }
                 }
                 Origin::Internal => {
                     self.observation.tell(token, |observer| observer.executed(token, entry));

@@ -60,9 +60,13 @@ pub fn keys(words: &[Bytes], others: OtherTables) -> Reply {
     let Some(spec) = command::find(&words[0], others) else {
         return Reply::error("ERR Invalid command specified");
     };
-    // The key of `OBJECT` belongs to its subcommands, which the table does not list.
-    let (first, last, step) =
-        if spec.name == "object" && words.len() == 3 { (2, 2, 1) } else { positions(spec) };
+    // The key of `OBJECT` and `MEMORY` belongs to their subcommands, which the table does not list.
+    let (first, last, step) = if matches!((spec.name, words.len()), ("object", 3) | ("memory", 3..))
+    {
+        (2, 2, 1)
+    } else {
+        positions(spec)
+    };
     if first == 0 {
         return Reply::error("ERR The command has no key arguments");
     }

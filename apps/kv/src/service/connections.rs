@@ -10,7 +10,7 @@ use base::limits;
 use super::client::{Client, Origin, Phase};
 use super::transaction::Queue;
 use super::{ClientId, KvService, Output};
-use crate::command::ClientFilter;
+use crate::command::{ClientFilter, Replying};
 use crate::resp::{Protocol, Reply, parse_u64};
 
 /// What a client can say about itself, in the order of [`Client::labels`].
@@ -77,7 +77,7 @@ impl KvService {
         self.unsubscribe_all(id);
         self.set_label(id, Label::Name, b"");
         let client = self.client(id);
-        client.protocol = Protocol::default();
+        (client.protocol, client.replying) = (Protocol::default(), Replying::On);
         if client.origin != Origin::Internal {
             client.login = acl::Login::ANONYMOUS;
         }

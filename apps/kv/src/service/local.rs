@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::client::{Phase, State};
 use super::connections::Label;
 use super::{ClientId, KvService, commands, info};
-use crate::command::{Local, Notifications, lower};
+use crate::command::{Local, Notifications, Replying, lower};
 use crate::glob::Matcher;
 use crate::resp::{Protocol, Reply};
 
@@ -97,6 +97,15 @@ impl KvService {
             Local::ConfigGet(patterns) => settings(&patterns, self),
             Local::Info(sections) => info::render(self, &sections),
             Local::Help(lines) => Reply::Array(lines.iter().copied().map(Reply::Simple).collect()),
+            // A write is only answered when a majority has it: the leader and this many others.
+            Local::Wait => Reply::count(self.facts.voters / 2),
+            Local::ClientReply(wanted) => {
+                let replying = &mut self.client(id).replying;
+                if (*replying, wanted) != (Replying::Off, Replying::SkipTwo) {
+                    *replying = wanted;
+                }
+                Reply::Ok
+            }
             Local::ClientId => Reply::Integer(id.0.cast_signed()),
             Local::ClientInfo => self.describe_clients(&[id]),
             Local::ClientList(filter) => self.describe_clients(&self.select(id, &filter)),

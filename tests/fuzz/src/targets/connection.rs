@@ -204,7 +204,7 @@ fn reply(bytes: &[u8]) -> Option<&[u8]> {
         text.parse::<i64>().expect("a number")
     };
     match bytes[0] {
-        b'+' | b'-' => {
+        b'+' | b'-' | b',' => {
             assert!(!line.contains(&b'\n') && !line.contains(&b'\r'));
             Some(rest)
         }

@@ -97,11 +97,13 @@ fn text(reply: &Reply) -> String {
         Reply::Nil | Reply::NilArray => "nil".into(),
         Reply::Simple(text) => (*text).into(),
         Reply::Integer(number) => number.to_string(),
-        Reply::Error(bytes) | Reply::Bulk(bytes) | Reply::Text(bytes) => {
+        Reply::Error(bytes) | Reply::Bulk(bytes) | Reply::Text(bytes) | Reply::Double(bytes) => {
             String::from_utf8_lossy(bytes).into()
         }
-        Reply::Set(all) | Reply::Array(all) | Reply::Map(all) | Reply::Push(all) => {
-            Vec::from_iter(all.iter().map(text)).join(" ")
-        }
+        Reply::Set(all)
+        | Reply::Array(all)
+        | Reply::Map(all)
+        | Reply::Push(all)
+        | Reply::Pairs(all) => Vec::from_iter(all.iter().map(text)).join(" "),
     }
 }
