@@ -21,7 +21,6 @@ extern crate alloc;
 pub mod command;
 mod connection;
 mod glob;
-mod hash;
 pub mod machine;
 mod mutant;
 pub mod resp;

@@ -6,8 +6,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use keyspace::{CELL_BYTES, CellId, Pieces};
+
 use super::KvMachine;
-use super::cells::{CELL_BYTES, CellId, Pieces};
 use crate::resp::Reply;
 
 /// A reference that keeps an item unchanged in memory. Dropping it has no effect: every reference must be

@@ -2,8 +2,9 @@
 
 use core::ops::Range;
 
+use keyspace::CellId;
+
 use super::KvMachine;
-use super::cells::CellId;
 use crate::command::{BitPos, BitRange};
 use crate::resp::Reply;
 

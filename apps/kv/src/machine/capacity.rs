@@ -1,9 +1,8 @@
 //! How much data a node can offer to hold.
 
 use base::limits;
+use keyspace::{CELL_BYTES, CONTENT_BYTES};
 use sessions::Settings;
-
-use super::cells::{CELL_BYTES, CONTENT_BYTES};
 
 /// The first version with [`Settings`]. Later versions add state machines.
 pub const VERSION: u32 = 1;

@@ -3,12 +3,10 @@
 use alloc::string::ToString;
 
 use bytes::Bytes;
+use keyspace::{CellId, NEVER, Part};
 
 use super::answer::Answer;
-use super::cells::CellId;
 use super::events::Event;
-use super::item::NEVER;
-use super::keyspace::Part;
 use super::{KvMachine, OUT_OF_MEMORY};
 use crate::command::{CommandError, Decimal, DecimalError, Expiry, SetCondition, Transfer};
 use crate::resp::Reply;

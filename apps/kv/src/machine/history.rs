@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 
 use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
+use keyspace::{CellId, tag_of};
 
 use super::KvMachine;
-use super::cells::CellId;
 use super::events::{Event, Events};
-use super::keyspace::tag_of;
 use crate::command::Notifications;
 
 /// Removals are remembered for this many groups of keys, so that their memory is bounded.

@@ -7,14 +7,12 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
+use keyspace::{CellId, NEVER, position_of};
 
 use super::KvMachine;
 use super::answer::{Answer, Field, List, Pinned};
-use super::cells::CellId;
-use super::item::NEVER;
 use crate::command::{ObjectField, Range, Read, Scan};
 use crate::glob::{Exhausted, Matcher};
-use crate::hash::position_of;
 use crate::resp::Reply;
 
 /// `SCAN` stops after this many buckets, which takes about a millisecond, even if it has found few keys.

@@ -10,21 +10,18 @@ use core::hash::Hasher;
 use base::codec::{DecodeError, Reader};
 use base::{LogIndex, limits};
 use bytes::Bytes;
+use keyspace::{CELL_BYTES, Keyspace, NewItem, item_cells, position_of};
 use sessions::{Sessions, Stamp};
 use siphasher::sip::SipHasher24;
 
 use super::Settings;
-use super::cells::CELL_BYTES;
 use super::history::History;
-use super::item::{NewItem, item_cells};
-use super::keyspace::Keyspace;
 use super::snapshot::{
     CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, SECTION,
     SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION,
     SETTINGS, STATE, States, VERSION,
 };
 use super::{KvMachine, Restored};
-use crate::hash::position_of;
 
 /// Maximum length of a record, which is that of an item. The value of an item is processed in parts. Its
 /// header and key, and all other records, are buffered until they are complete.

@@ -26,7 +26,7 @@
 //! sessions by their origins.
 //!
 //! A snapshot is written in parts while entries are applied. The sessions are small and written at the start.
-//! The items are read by a [walk](super::walk).
+//! The items are read by a [walk](keyspace::Keyspace::begin_walk).
 
 use alloc::vec::Vec;
 use core::hash::Hasher;
@@ -34,11 +34,10 @@ use core::hash::Hasher;
 use base::LogIndex;
 use base::codec::Writer;
 use bytes::Bytes;
+use keyspace::{CellId, Cells, position_of};
 use siphasher::sip::SipHasher24;
 
 use super::KvMachine;
-use super::cells::{CellId, Cells};
-use crate::hash::position_of;
 
 pub(super) const FIRST_RELEASE: u8 = 1;
 pub(super) const VERSION: u8 = 2;

@@ -1,11 +1,10 @@
 //! Tests of the state machine: the effects of commands, and of entries that the log contains several times.
 
-use super::item::NEVER;
-use super::keyspace::Part;
 use super::*;
 use crate::Command;
 use crate::command::Read;
 use base::NodeId;
+use keyspace::{NEVER, Part};
 use proptest::prelude::*;
 
 /// A state machine that executes the commands of one client immediately.

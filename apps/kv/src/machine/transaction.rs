@@ -5,11 +5,10 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
+use keyspace::{ENTRY_CELLS_MAX, item_cells};
 
 use super::KvMachine;
 use super::answer::{Answer, Field};
-use super::item::item_cells;
-use super::keyspace::ENTRY_CELLS_MAX;
 use crate::command::{BitPos, Command, Local, Read, Transaction, Write};
 use crate::resp::Reply;
 

@@ -7,12 +7,10 @@ use alloc::vec::Vec;
 use acl::{Grant, Policy};
 use base::limits;
 use bytes::Bytes;
+use keyspace::{CellId, ENTRY_CELLS_MAX, NEVER, Part, first_release_cost, item_cells};
 
 use super::answer::Answer;
-use super::cells::CellId;
 use super::events::Event;
-use super::item::{NEVER, item_cells};
-use super::keyspace::{ENTRY_CELLS_MAX, Part, first_release_cost};
 use super::transaction::{Growth, Growths, TOO_LARGE};
 use super::{KvMachine, Settings};
 use crate::command::{

@@ -13,12 +13,12 @@ use acl::{Access, Caller, Credential, DEFAULT, Denied, Grant, Login, Policy, Ref
 use base::Instant;
 use bytes::Bytes;
 use crypto::Digest;
+use keyspace::position_of;
 
 use super::client::{Origin, Phase, State};
 use super::{ClientId, KvService, SubmitError, Token};
 use crate::KvMachine;
 use crate::command::{Command, Credentials, Local, Read, Spec};
-use crate::hash::position_of;
 use crate::machine::{Answer, REVOKED};
 use crate::resp::Reply;
 

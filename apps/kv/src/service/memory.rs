@@ -6,11 +6,11 @@
 //! that uses most.
 
 use base::{Duration, Instant, limits};
+use keyspace::position_of;
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
 use super::{ClientId, KvService, Output};
 use crate::command::Read;
-use crate::hash::position_of;
 use crate::resp::Reply;
 
 const IDLE_MAX: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS);

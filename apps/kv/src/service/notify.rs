@@ -1,10 +1,10 @@
 //! Tells clients what a log entry has done. Every node applies every entry, so each tells its own clients.
 
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::KvService;
 use super::index::Cursor;
-use crate::hash::position_of;
 use crate::machine::{Answer, EVENTS, Events, Outcome};
 use crate::resp::Reply;
 

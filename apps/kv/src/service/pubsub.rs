@@ -7,6 +7,7 @@ use acl::Grant;
 use base::codec::{Codec, DecodeError, Reader, Writer};
 use base::limits;
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::client::Client;
 use super::gaps::UNMATCHED;
@@ -15,7 +16,6 @@ use super::subscriptions::PATTERNS;
 use super::{ClientId, KvService, Output};
 use crate::command::{Command, Local, Message, lower};
 use crate::glob::Matcher;
-use crate::hash::position_of;
 use crate::resp::{Protocol, Reply};
 
 /// The first byte of a message between nodes. Those of `sessions` begin with other numbers.

@@ -5,13 +5,13 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::client::Origin;
 use super::index::{Cursor, Entry};
 use super::{ClientId, KvService};
 use crate::command::{PubSub, Subscription};
 use crate::glob::Matcher;
-use crate::hash::position_of;
 use crate::resp::Reply;
 
 /// The first position of patterns in the index. Hashes have 63 bits, so all channels precede it.

@@ -19,13 +19,13 @@ use core::ops::Range;
 
 use base::LogIndex;
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::client::{Client, Origin, Slot, State};
 use super::index::{Cursor, Index};
 use super::{ClientId, KvService};
 use crate::KvMachine;
 use crate::command::{Command, Expiry, Read, Set, SetAnswer, SetCondition, Write};
-use crate::hash::position_of;
 
 /// Sets a key if the condition holds, for example [`SetCondition::Version`]. The reply is the new version as
 /// an integer, or nil if the condition does not hold.

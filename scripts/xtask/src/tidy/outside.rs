@@ -36,7 +36,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("rustls-webpki", "tls"),
     ("serde_path_to_error", "sched meshconfig"),
     ("sha2", "crypto"),
-    ("siphasher", "sessions kv netio"),
+    ("siphasher", "sessions keyspace kv netio"),
     ("smoltcp", "net netio pktgen gateway smoltcp-patched"),
     ("snow", "crypto"),
     ("spin", "pool base tls crypto platform pktgen telemetry"),

@@ -114,6 +114,7 @@ impl Keyspace {
     }
 
     /// The item of `key`, if it exists and is not expired at `clock_ms`.
+    #[inline]
     pub fn get(&self, key: &[u8], clock_ms: u64) -> Option<CellId> {
         self.item_of(key).filter(|item| self.cells.deadline_ms(*item) > clock_ms)
     }
@@ -172,14 +173,14 @@ impl Keyspace {
 
     /// Stores the header and the key of an item whose value arrives in parts. [`Keyspace::append`] adds them,
     /// and [`Keyspace::complete`] follows the last one.
-    pub(super) fn begin(&mut self, new: NewItem<'_>) {
+    pub fn begin(&mut self, new: NewItem<'_>) {
         let missing_bytes = new.value_bytes;
         let (item, end) = self.cells.begin_item(new);
         self.incomplete = Some(Incomplete { item, end, missing_bytes });
     }
 
     /// Appends bytes to the value of the incomplete item.
-    pub(super) fn append(&mut self, bytes: &[u8]) {
+    pub fn append(&mut self, bytes: &[u8]) {
         if let Some(incomplete) = &mut self.incomplete {
             self.cells.append(&mut incomplete.end, bytes);
             incomplete.missing_bytes -= bytes.len();
@@ -187,7 +188,7 @@ impl Keyspace {
     }
 
     /// Adds the incomplete item to the data, because its value is complete now.
-    pub(super) fn complete(&mut self) {
+    pub fn complete(&mut self) {
         if let Some(Incomplete { item, .. }) = self.incomplete.take() {
             self.take_in(item);
         }
@@ -255,6 +256,7 @@ impl Keyspace {
     }
 
     /// Adds the reference of a reply. The item's value remains unchanged until [`Keyspace::unpin`].
+    #[inline]
     pub fn pin(&mut self, item: CellId) {
         self.cells.add_reference(item);
     }
@@ -282,6 +284,7 @@ impl Keyspace {
     }
 
     /// The item with the earliest deadline, if it is expired at `clock_ms`.
+    #[inline]
     pub fn first_expired(&self, clock_ms: u64) -> Option<CellId> {
         self.deadlines.earliest_ms().filter(|at| *at <= clock_ms)?;
         self.deadlines.first(&self.cells)

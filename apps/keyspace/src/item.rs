@@ -64,7 +64,7 @@ pub const fn item_cells(key_bytes: usize, value_bytes: usize) -> usize {
 
 impl Cells {
     /// Stores the header and the key of an item. The caller must append the value to the returned end.
-    pub fn begin_item(&mut self, new: NewItem<'_>) -> (CellId, ChainEnd) {
+    pub(crate) fn begin_item(&mut self, new: NewItem<'_>) -> (CellId, ChainEnd) {
         let (item, mut end) = self.begin();
         let mut head = [0; HEAD_BYTES];
         let mut put = |at: usize, bytes: &[u8]| {
@@ -80,41 +80,43 @@ impl Cells {
         (item, end)
     }
 
-    pub fn chain(&self, item: CellId) -> Option<CellId> {
+    pub(crate) fn chain(&self, item: CellId) -> Option<CellId> {
         CellId::from_link(self.u32_at(item, CHAIN))
     }
 
-    pub fn set_chain(&mut self, item: CellId, next: Option<CellId>) {
+    pub(crate) fn set_chain(&mut self, item: CellId, next: Option<CellId>) {
         self.set_u32_at(item, CHAIN, next.map_or(0, CellId::link));
     }
 
-    pub fn left(&self, item: CellId) -> Option<CellId> {
+    pub(crate) fn left(&self, item: CellId) -> Option<CellId> {
         CellId::from_link(self.u32_at(item, LEFT))
     }
 
-    pub fn set_left(&mut self, item: CellId, child: Option<CellId>) {
+    pub(crate) fn set_left(&mut self, item: CellId, child: Option<CellId>) {
         self.set_u32_at(item, LEFT, child.map_or(0, CellId::link));
     }
 
-    pub fn right(&self, item: CellId) -> Option<CellId> {
+    pub(crate) fn right(&self, item: CellId) -> Option<CellId> {
         CellId::from_link(self.u32_at(item, RIGHT))
     }
 
-    pub fn set_right(&mut self, item: CellId, child: Option<CellId>) {
+    pub(crate) fn set_right(&mut self, item: CellId, child: Option<CellId>) {
         self.set_u32_at(item, RIGHT, child.map_or(0, CellId::link));
     }
 
     /// The upper half of the key's hash.
+    #[inline]
     pub fn tag(&self, item: CellId) -> u32 {
         self.u32_at(item, TAG)
     }
 
     /// When the item expires, in milliseconds of the cluster's clock, or [`NEVER`].
+    #[inline]
     pub fn deadline_ms(&self, item: CellId) -> u64 {
         self.u64_at(item, DEADLINE)
     }
 
-    pub fn set_deadline_ms(&mut self, item: CellId, deadline_ms: u64) {
+    pub(crate) fn set_deadline_ms(&mut self, item: CellId, deadline_ms: u64) {
         self.set_u64_at(item, DEADLINE, deadline_ms);
     }
 
@@ -123,18 +125,23 @@ impl Cells {
         LogIndex(self.u64_at(item, MODIFIED))
     }
 
-    pub fn set_modified(&mut self, item: CellId, index: LogIndex) {
+    pub(crate) fn set_modified(&mut self, item: CellId, index: LogIndex) {
         self.set_u64_at(item, MODIFIED, index.0);
     }
 
+    /// The length of the key.
+    #[inline]
     pub fn key_bytes(&self, item: CellId) -> usize {
         (self.u32_at(item, LENGTHS) >> VALUE_BITS) as usize
     }
 
+    /// The length of the value.
+    #[inline]
     pub fn value_bytes(&self, item: CellId) -> usize {
         (self.u32_at(item, LENGTHS) & ((1 << VALUE_BITS) - 1)) as usize
     }
 
+    /// The key, in pieces.
     pub fn key(&self, item: CellId) -> Pieces<'_> {
         self.key_from(item, 0)
     }
@@ -150,6 +157,8 @@ impl Cells {
         self.key(item).for_each(|piece| bytes.extend_from_slice(piece));
     }
 
+    /// The value, in pieces.
+    #[inline]
     pub fn value(&self, item: CellId) -> Pieces<'_> {
         self.value_from(item, 0)
     }
@@ -161,6 +170,7 @@ impl Cells {
     }
 
     /// A part of the value.
+    #[inline]
     pub fn value_part(&self, item: CellId, start: usize, length: usize) -> Pieces<'_> {
         self.pieces(item, HEAD_BYTES + self.key_bytes(item) + start, length)
     }
@@ -196,7 +206,7 @@ impl Cells {
         self.u32_at(item, USES) & STALE != 0
     }
 
-    pub fn set_stale(&mut self, item: CellId) {
+    pub(crate) fn set_stale(&mut self, item: CellId) {
         self.set_u32_at(item, USES, self.u32_at(item, USES) | STALE);
     }
 
@@ -205,7 +215,7 @@ impl Cells {
         self.u32_at(item, USES) & ORPHAN != 0
     }
 
-    pub fn set_orphan(&mut self, item: CellId) {
+    pub(crate) fn set_orphan(&mut self, item: CellId) {
         self.set_u32_at(item, USES, self.references(item) | ORPHAN);
     }
 
@@ -215,13 +225,13 @@ impl Cells {
     }
 
     /// Adds the reference of a reply.
-    pub fn add_reference(&mut self, item: CellId) {
+    pub(crate) fn add_reference(&mut self, item: CellId) {
         assert!(self.references(item) < REFERENCES, "there are fewer replies than that");
         self.set_u32_at(item, USES, self.u32_at(item, USES) + 1);
     }
 
     /// Removes the reference of a reply.
-    pub fn drop_reference(&mut self, item: CellId) {
+    pub(crate) fn drop_reference(&mut self, item: CellId) {
         assert!(self.references(item) > 0, "no more references are dropped than there are");
         self.set_u32_at(item, USES, self.u32_at(item, USES) - 1);
     }

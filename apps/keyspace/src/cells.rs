@@ -109,6 +109,7 @@ impl Cells {
         self.held - self.used
     }
 
+    #[inline]
     fn cell(&self, id: CellId) -> &Cell {
         &self.banks[id.index() >> BANK_BITS][id.index() % BANK_CELLS]
     }
@@ -141,6 +142,7 @@ impl Cells {
         self.cell_mut(id)[at..at + 8].copy_from_slice(&value.to_le_bytes());
     }
 
+    #[inline]
     fn next(&self, id: CellId) -> Option<CellId> {
         CellId::from_link(self.u32_at(id, 0))
     }
@@ -254,6 +256,7 @@ pub struct Pieces<'a> {
 impl<'a> Iterator for Pieces<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         let cell = self.cell.filter(|_| self.length > 0)?;
         let count = self.length.min(CELL_BYTES - self.at);

@@ -161,6 +161,7 @@ impl Keyspace {
     }
 
     /// Whether [`Keyspace::reclaim`] can free memory.
+    #[inline]
     pub fn can_reclaim(&self) -> bool {
         let walked = self.walk.as_ref().and_then(|walk| walk.flushed);
         let is_abandoned = self.walk.as_ref().is_some_and(|walk| walk.is_abandoned);
@@ -207,6 +208,7 @@ impl Keyspace {
     }
 
     /// Whether there is enough memory for any log entry. If not, entries wait until memory is freed.
+    #[inline]
     pub fn has_room_for_entry(&self) -> bool {
         self.cells.available() >= ENTRY_CELLS_MAX && self.flushed.len() < FLUSHED_MAX
     }
