@@ -9,6 +9,7 @@ mod lending;
 
 use alloc::collections::TryReserveError;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::num::NonZeroU32;
 
 use lending::Clearance;
@@ -251,6 +252,27 @@ pub struct Pieces<'a> {
     cell: Option<CellId>,
     at: usize,
     length: usize,
+}
+
+impl Pieces<'_> {
+    /// Compares their concatenation with `bytes`.
+    pub fn compare(self, mut bytes: &[u8]) -> Ordering {
+        let by_length = self.length.cmp(&bytes.len());
+        for piece in self {
+            let (front, rest) = bytes.split_at(piece.len().min(bytes.len()));
+            match piece.cmp(front) {
+                Ordering::Equal => bytes = rest,
+                different => return different,
+            }
+        }
+        by_length
+    }
+
+    /// Appends them to `bytes`.
+    pub fn append_to(self, bytes: &mut Vec<u8>) {
+        bytes.reserve(self.length);
+        self.for_each(|piece| bytes.extend_from_slice(piece));
+    }
 }
 
 impl<'a> Iterator for Pieces<'a> {

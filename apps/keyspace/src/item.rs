@@ -9,6 +9,7 @@
 //! the item. A value of 100 bytes with a key of 20 takes three cells, one of 1 KiB with a key of 16 takes 18.
 
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use base::{LogIndex, limits};
 
@@ -30,7 +31,14 @@ const STALE: u32 = 1 << 31;
 /// Flag in `uses`: the item is orphaned, which means that only unsent replies need it. The lower bits count
 /// the replies that reference the item.
 const ORPHAN: u32 = 1 << 30;
-const REFERENCES: u32 = ORPHAN - 1;
+/// Flag in `uses`: the item was removed or replaced, but the history has it. `left` and `right` then contain
+/// the revision of that change.
+const PAST: u32 = 1 << 29;
+/// The three bits below it contain the [`Kind`].
+const KIND_SHIFT: u32 = 26;
+const REFERENCES: u32 = (1 << KIND_SHIFT) - 1;
+/// Flag in `modified`: the lower bits refer to an [extension](super::extension), which has that field.
+pub(crate) const EXTENDED: u64 = 1 << 63;
 
 /// The lower bits of `lengths` contain the length of the value, the others that of the key.
 const VALUE_BITS: u32 = 21;
@@ -41,11 +49,43 @@ const _: () = assert!(HEAD_BYTES < CONTENT_BYTES);
 /// The deadline of an item that never expires.
 pub const NEVER: u64 = u64::MAX;
 
+/// What an item is. Snapshots contain the numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// Any bytes.
+    String = 0,
+    /// An encoded hash.
+    Hash = 1,
+    /// An encoded sorted set.
+    SortedSet = 2,
+    /// An encoded list.
+    List = 3,
+    /// No key, but a [lease](crate::Lease).
+    Lease = 4,
+}
+
+impl Kind {
+    /// The kind with this number.
+    #[inline]
+    pub fn of(number: u8) -> Option<Kind> {
+        Some(match number {
+            0 => Kind::String,
+            1 => Kind::Hash,
+            2 => Kind::SortedSet,
+            3 => Kind::List,
+            4 => Kind::Lease,
+            5.. => return None,
+        })
+    }
+}
+
 /// The properties of an item that is about to be stored.
 #[derive(Clone, Copy, Debug)]
 pub struct NewItem<'a> {
     /// The upper half of the key's hash.
     pub tag: u32,
+    /// What it is.
+    pub kind: Kind,
     /// The key.
     pub key: &'a [u8],
     /// The length of the value, which is appended later.
@@ -57,7 +97,7 @@ pub struct NewItem<'a> {
     pub modified: LogIndex,
 }
 
-/// Number of cells for an item.
+/// Number of cells for an item that is not ordered.
 pub const fn item_cells(key_bytes: usize, value_bytes: usize) -> usize {
     cells_for(HEAD_BYTES + key_bytes + value_bytes)
 }
@@ -72,6 +112,7 @@ impl Cells {
         };
         let lengths = (new.key.len() as u32) << VALUE_BITS | new.value_bytes as u32;
         put(TAG, &new.tag.to_le_bytes());
+        put(USES, &((new.kind as u32) << KIND_SHIFT).to_le_bytes());
         put(DEADLINE, &new.deadline_ms.to_le_bytes());
         put(MODIFIED, &new.modified.0.to_le_bytes());
         put(LENGTHS, &lengths.to_le_bytes());
@@ -122,7 +163,61 @@ impl Cells {
 
     /// The log entry that last modified the item.
     pub fn modified(&self, item: CellId) -> LogIndex {
-        LogIndex(self.u64_at(item, MODIFIED))
+        LogIndex(match self.extension(item) {
+            Some(cell) => self.u64_at(cell, super::extension::MODIFIED),
+            None => self.u64_at(item, MODIFIED),
+        })
+    }
+
+    #[inline]
+    pub(crate) fn extension(&self, item: CellId) -> Option<CellId> {
+        CellId::from_link(self.u64_at(item, MODIFIED).checked_sub(EXTENDED)? as u32)
+    }
+
+    pub(crate) fn set_extension(&mut self, item: CellId, cell: CellId) {
+        self.set_u64_at(item, MODIFIED, EXTENDED | u64::from(cell.link()));
+    }
+
+    /// What the item is.
+    #[inline]
+    pub fn kind(&self, item: CellId) -> Kind {
+        Kind::of((self.u32_at(item, USES) >> KIND_SHIFT) as u8 & 7).unwrap_or(Kind::String)
+    }
+
+    /// Compares the keys of two items. Both are cut into pieces at the same places.
+    pub fn compare_keys(&self, one: CellId, other: CellId) -> Ordering {
+        self.key(one).cmp(self.key(other))
+    }
+
+    pub(crate) fn is_past(&self, item: CellId) -> bool {
+        self.u32_at(item, USES) & PAST != 0
+    }
+
+    pub(crate) fn set_past(&mut self, item: CellId, ended: LogIndex) {
+        self.set_u32_at(item, USES, self.u32_at(item, USES) | PAST);
+        self.set_u64_at(item, LEFT, ended.0);
+    }
+
+    pub(crate) fn clear_past(&mut self, item: CellId) {
+        self.set_u32_at(item, USES, self.u32_at(item, USES) & !PAST);
+    }
+
+    /// The revision that has replaced or deleted a past item.
+    pub(crate) fn ended(&self, item: CellId) -> u64 {
+        self.u64_at(item, LEFT)
+    }
+
+    pub(crate) fn clear_stale_and_orphan(&mut self, item: CellId) {
+        self.set_u32_at(item, USES, self.u32_at(item, USES) & !(STALE | ORPHAN));
+    }
+
+    /// Frees all cells of an item.
+    #[inline]
+    pub(crate) fn release_item(&mut self, item: CellId) {
+        if let Some(cell) = self.extension(item) {
+            self.release(cell);
+        }
+        self.release(item);
     }
 
     pub(crate) fn set_modified(&mut self, item: CellId, index: LogIndex) {
@@ -154,7 +249,7 @@ impl Cells {
     /// Replaces the content of `bytes` by the key.
     pub fn copy_key(&self, item: CellId, bytes: &mut Vec<u8>) {
         bytes.clear();
-        self.key(item).for_each(|piece| bytes.extend_from_slice(piece));
+        self.key(item).append_to(bytes);
     }
 
     /// The value, in pieces.
@@ -197,8 +292,10 @@ impl Cells {
     }
 
     /// Number of cells of the item.
+    #[inline]
     pub fn cells_of(&self, item: CellId) -> usize {
         item_cells(self.key_bytes(item), self.value_bytes(item))
+            + usize::from(self.extension(item).is_some())
     }
 
     /// Whether only a snapshot in progress needs the item.
@@ -216,7 +313,7 @@ impl Cells {
     }
 
     pub(crate) fn set_orphan(&mut self, item: CellId) {
-        self.set_u32_at(item, USES, self.references(item) | ORPHAN);
+        self.set_u32_at(item, USES, self.u32_at(item, USES) & !STALE | ORPHAN);
     }
 
     /// Number of unsent replies that reference the item.

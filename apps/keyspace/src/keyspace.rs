@@ -10,10 +10,16 @@ use alloc::vec::Vec;
 
 use base::{LogIndex, limits};
 
-use super::cells::{CellId, Cells, ChainEnd, cells_for};
+use super::cells::{CellId, Cells, cells_for};
 use super::deadlines::Deadlines;
-use super::item::{NEVER, NewItem, item_cells};
+use super::history::History;
+use super::item::{Kind, NEVER, NewItem, item_cells};
+use super::lending::Moving;
+use super::saving::Incomplete;
 use super::table::{Bucket, Table};
+use super::treap::Treap;
+use super::tree::Tree;
+use super::undo::{Step, Undo};
 use super::walk::{Flushed, Walk};
 use crate::hash::{position_of, siphash};
 
@@ -47,12 +53,20 @@ pub enum Part<'a> {
     Zeros(usize),
 }
 
-/// An item whose value is not complete. It is not in the table yet.
-#[derive(Debug)]
-pub(super) struct Incomplete {
-    item: CellId,
-    end: ChainEnd,
-    missing_bytes: usize,
+/// What a key gets with a new value.
+#[derive(Clone, Copy, Debug)]
+pub struct Properties {
+    /// What the value is.
+    pub kind: Kind,
+    /// When the key expires, or [`NEVER`].
+    pub deadline_ms: u64,
+    /// The lease that owns a key without a deadline, or 0.
+    pub lease: u64,
+}
+
+impl Properties {
+    /// Those of a string that stays.
+    pub const PLAIN: Properties = Properties { kind: Kind::String, deadline_ms: NEVER, lease: 0 };
 }
 
 /// The keyspace, and the cells that contain it.
@@ -64,18 +78,30 @@ pub struct Keyspace {
     pub(super) walk: Option<Walk>,
     /// Number of items in the live table that only the walk needs.
     pub(super) stale: usize,
-    /// The bucket at which moving items out of lent memory continues.
-    pub(super) moving: Option<Bucket>,
-    deadlines: Deadlines,
+    /// Where moving items out of lent memory continues.
+    pub(super) moving: Option<Moving>,
+    /// The log entry that is being applied.
+    pub(super) index: LogIndex,
+    /// The keys with lower tags are [ordered](super::ordering).
+    pub(super) ordered_below: u64,
+    pub(super) order: Tree,
+    pub(super) history: History,
+    pub(super) leases: Tree,
+    /// The keys that have a lease.
+    pub(super) leased: Treap,
+    pub(super) undo: Option<Undo>,
+    /// Whether there has been an item that is no string.
+    pub(super) has_kinds: bool,
+    pub(super) deadlines: Deadlines,
     pub(super) incomplete: Option<Incomplete>,
-    /// Invariant: the number of keys.
-    len: usize,
+    /// Invariant: the number of keys and leases.
+    pub(super) len: usize,
     /// Invariant: the number of cells of all keys.
-    data_cells: usize,
+    pub(super) data_cells: usize,
     /// Invariant: the size of all keys, as counted by the first release.
     first_release_bytes: usize,
     /// Invariant: the number of cells of orphaned items.
-    orphan_cells: usize,
+    pub(super) orphan_cells: usize,
     /// Number of attempts to choose a random key.
     random_tries: u64,
 }
@@ -98,6 +124,14 @@ impl Keyspace {
             walk: None,
             stale: 0,
             moving: None,
+            index: LogIndex(0),
+            ordered_below: 0,
+            order: Tree::default(),
+            history: History::default(),
+            leases: Tree::default(),
+            leased: Treap::default(),
+            undo: None,
+            has_kinds: false,
             deadlines: Deadlines::default(),
             incomplete: None,
             len: 0,
@@ -121,23 +155,43 @@ impl Keyspace {
 
     /// The item of `key`, even if it is expired.
     pub fn item_of(&self, key: &[u8]) -> Option<CellId> {
-        self.find(tag_of(key), key)
+        self.find(tag_of(key), key, false)
     }
 
-    fn find(&self, tag: u32, key: &[u8]) -> Option<CellId> {
+    pub(super) fn find(&self, tag: u32, key: &[u8], is_lease: bool) -> Option<CellId> {
         let is_it = |item: &CellId| {
             self.cells.tag(*item) == tag
                 && !self.cells.is_stale(*item)
+                && (self.cells.kind(*item) == Kind::Lease) == is_lease
                 && self.cells.has_key(*item, key)
         };
         self.live.items(&self.cells, self.live.bucket_of(tag)).find(is_it)
     }
 
-    /// Sets a key to the concatenation of these parts, for the log entry at `index`.
+    /// The following writes belong to the log entry at `index`. If any key is ordered, the entry must end with
+    /// [`Keyspace::seal`].
+    pub fn begin_entry(&mut self, index: LogIndex) {
+        self.index = index;
+    }
+
+    /// At most so many cells are needed for an item.
+    #[inline]
+    pub fn item_cells(&self, key_bytes: usize, value_bytes: usize) -> usize {
+        item_cells(key_bytes, value_bytes) + usize::from(self.has_order())
+    }
+
+    /// Whether there is certainly nothing but strings, without order.
+    pub fn is_plain(&self) -> bool {
+        !self.has_kinds && !self.has_order()
+    }
+
+    /// Sets a key to the concatenation of these parts.
     ///
     /// # Panics
     /// If there are not enough free cells. The caller only applies an entry while there are.
-    pub fn put(&mut self, key: &[u8], value: &[Part<'_>], deadline_ms: u64, index: LogIndex) {
+    pub fn put(&mut self, key: &[u8], value: &[Part<'_>], properties: Properties) {
+        let Properties { kind, deadline_ms, lease } = properties;
+        self.has_kinds |= kind != Kind::String;
         let tag = tag_of(key);
         let length = |part: &Part<'_>| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -145,7 +199,7 @@ impl Keyspace {
             Part::Slice(_, _, length) | Part::Zeros(length) => *length,
         };
         let value_bytes = value.iter().map(length).sum();
-        let new = NewItem { tag, key, value_bytes, deadline_ms, modified: index };
+        let new = NewItem { tag, kind, key, value_bytes, deadline_ms, modified: self.index };
         let (item, mut end) = self.cells.begin_item(new);
         for part in value {
             match part {
@@ -165,66 +219,56 @@ impl Keyspace {
                 }
             }
         }
-        if let Some(before) = self.find(tag, key) {
-            self.remove(before);
+        let before = self.find(tag, key, false);
+        if let Some(before) = before {
+            self.take_out(before);
+        }
+        if u64::from(tag) < self.ordered_below {
+            self.supersede(before, item, if deadline_ms == NEVER { lease } else { 0 });
+        }
+        if let Some(before) = before {
+            self.discard(before);
         }
         self.take_in(item);
     }
 
-    /// Stores the header and the key of an item whose value arrives in parts. [`Keyspace::append`] adds them,
-    /// and [`Keyspace::complete`] follows the last one.
-    pub fn begin(&mut self, new: NewItem<'_>) {
-        let missing_bytes = new.value_bytes;
-        let (item, end) = self.cells.begin_item(new);
-        self.incomplete = Some(Incomplete { item, end, missing_bytes });
-    }
-
-    /// Appends bytes to the value of the incomplete item.
-    pub fn append(&mut self, bytes: &[u8]) {
-        if let Some(incomplete) = &mut self.incomplete {
-            self.cells.append(&mut incomplete.end, bytes);
-            incomplete.missing_bytes -= bytes.len();
-        }
-    }
-
-    /// Adds the incomplete item to the data, because its value is complete now.
-    pub fn complete(&mut self) {
-        if let Some(Incomplete { item, .. }) = self.incomplete.take() {
-            self.take_in(item);
-        }
-    }
-
     /// Adds a complete item to the data.
-    fn take_in(&mut self, item: CellId) {
+    pub(super) fn take_in(&mut self, item: CellId) {
         self.live.link(&mut self.cells, item);
         self.count(item, |total, one| total + one);
         if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.insert(&mut self.cells, item);
+        } else if self.cells.lease(item) != 0 {
+            self.bind(item, 1);
+        }
+        if self.undo.is_some() {
+            self.record(Step::Added(item));
         }
     }
 
     fn count(&mut self, item: CellId, change: impl Fn(usize, usize) -> usize) {
         let (key_bytes, value_bytes) = (self.cells.key_bytes(item), self.cells.value_bytes(item));
         self.len = change(self.len, 1);
-        self.data_cells = change(self.data_cells, item_cells(key_bytes, value_bytes));
+        self.data_cells = change(self.data_cells, self.cells.cells_of(item));
         let cost = first_release_cost(key_bytes, value_bytes);
         self.first_release_bytes = change(self.first_release_bytes, cost);
     }
 
-    /// Changes the deadline of an item, for the log entry at `index`.
+    /// Changes the deadline of a key, which leaves its lease.
     ///
     /// # Panics
     /// As for [`Keyspace::put`].
-    pub fn set_deadline(&mut self, item: CellId, deadline_ms: u64, index: LogIndex) {
-        if self.is_needed_as_it_is(item) {
+    pub fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
+        if self.is_needed_as_it_is(item) || self.has_order() || self.undo.is_some() {
             let key: Vec<u8> = self.cells.key(item).flatten().copied().collect();
-            return self.put(&key, &[Part::ValueOf(item)], deadline_ms, index);
+            let properties = Properties { kind: self.cells.kind(item), deadline_ms, lease: 0 };
+            return self.put(&key, &[Part::ValueOf(item)], properties);
         }
         if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.remove(&mut self.cells, item);
         }
         self.cells.set_deadline_ms(item, deadline_ms);
-        self.cells.set_modified(item, index);
+        self.cells.set_modified(item, self.index);
         if deadline_ms != NEVER {
             self.deadlines.insert(&mut self.cells, item);
         }
@@ -232,10 +276,29 @@ impl Keyspace {
 
     /// Removes an item from the data.
     pub fn remove(&mut self, item: CellId) {
+        self.take_out(item);
+        if self.cells.extension(item).is_some() {
+            self.leave(item);
+        }
+        self.discard(item);
+    }
+
+    /// The opposite of [`Keyspace::take_in`], except for the table.
+    #[inline]
+    pub(super) fn take_out(&mut self, item: CellId) {
         self.count(item, |total, one| total - one);
         if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.remove(&mut self.cells, item);
+        } else if self.cells.lease(item) != 0 {
+            self.bind(item, -1);
         }
+        if self.undo.is_some() {
+            self.record(Step::Removed(item));
+        }
+    }
+
+    /// Removes an item from the table, as soon as no walk needs it.
+    pub(super) fn discard(&mut self, item: CellId) {
         if self.is_needed_as_it_is(item) {
             self.cells.set_stale(item);
             self.stale += 1;
@@ -245,10 +308,12 @@ impl Keyspace {
         }
     }
 
-    /// Frees an item that was removed from its table, unless replies reference it.
+    /// Frees an item that was removed from its table, unless the history or replies need it.
     pub(super) fn free(&mut self, item: CellId) {
-        if self.cells.references(item) == 0 {
-            self.cells.release(item);
+        if self.cells.is_past(item) {
+            self.cells.clear_stale_and_orphan(item);
+        } else if self.cells.references(item) == 0 {
+            self.cells.release_item(item);
         } else {
             self.cells.set_orphan(item);
             self.orphan_cells += self.cells.cells_of(item);
@@ -266,16 +331,19 @@ impl Keyspace {
         self.cells.drop_reference(item);
         if self.cells.is_orphan(item) && self.cells.references(item) == 0 {
             self.orphan_cells -= self.cells.cells_of(item);
-            self.cells.release(item);
+            self.cells.release_item(item);
         }
     }
 
-    /// Removes all keys. [`Keyspace::reclaim`] then frees their memory in steps.
+    /// Removes all keys, leases and changes. [`Keyspace::reclaim`] then frees their memory in steps.
     pub fn clear(&mut self) {
         if let Some(Incomplete { item, .. }) = self.incomplete.take() {
-            self.cells.release(item);
+            self.cells.release_item(item);
         }
-        self.deadlines = Deadlines::default();
+        (self.deadlines, self.order, self.leases, self.leased) = Default::default();
+        if self.has_order() {
+            self.history.flush(self.index);
+        }
         (self.len, self.data_cells, self.first_release_bytes, self.stale) = (0, 0, 0, 0);
         if self.live.len() > 0 {
             let table = core::mem::replace(&mut self.live, Table::new(self.cells.total()));
@@ -290,16 +358,23 @@ impl Keyspace {
         self.deadlines.first(&self.cells)
     }
 
-    /// The items in a bucket, including expired ones.
+    /// The keys in a bucket, including expired ones.
     pub fn items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
+        self.keys_and_leases(bucket).filter(|item| self.cells.kind(*item) != Kind::Lease)
+    }
+
+    pub(super) fn keys_and_leases(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
         self.live.items(&self.cells, bucket).filter(|item| !self.cells.is_stale(*item))
     }
 
     /// A random key that is not expired at `clock_ms`. `None` if there is none, or if nearly all are expired.
     pub fn random(&mut self, clock_ms: u64) -> Option<CellId> {
         let cells = &self.cells;
-        let is_visible =
-            |item: &CellId| !cells.is_stale(*item) && cells.deadline_ms(*item) > clock_ms;
+        let is_visible = |item: &CellId| {
+            !cells.is_stale(*item)
+                && cells.kind(*item) != Kind::Lease
+                && cells.deadline_ms(*item) > clock_ms
+        };
         for _ in 0..RANDOM_TRIES.min(self.live.len() as u64) {
             self.random_tries += 1;
             let number = siphash(clock_ms, self.random_tries, &[]) % self.live.len() as u64;
@@ -319,12 +394,17 @@ impl Keyspace {
 
     /// Number of keys, including expired ones.
     pub fn len(&self) -> usize {
-        self.len
+        self.len - self.lease_count()
+    }
+
+    /// Whether there are no keys.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Number of keys that have a deadline.
     pub fn deadlines(&self) -> usize {
-        self.deadlines.len()
+        self.deadlines.len() - self.lease_count()
     }
 
     /// The earliest deadline.
@@ -346,64 +426,9 @@ impl Keyspace {
     pub fn first_release_bytes(&self) -> usize {
         self.first_release_bytes
     }
-
-    /// A fingerprint of all items, independent of their order. This reads all data.
-    pub fn digest(&self) -> u64 {
-        let items = self.live.used().flat_map(|bucket| self.items(bucket));
-        items.fold(0, |digest, item| digest.wrapping_add(item_digest(&self.cells, item)))
-    }
-
-    /// Checks all invariants.
-    ///
-    /// # Panics
-    /// If one is violated.
-    pub fn check_invariants(&self) {
-        let (mut len, mut stale, mut cells, mut bytes) = (0, 0, 0, 0);
-        for bucket in self.live.used() {
-            for item in self.live.items(&self.cells, bucket) {
-                assert_eq!(
-                    self.live.bucket_of(self.cells.tag(item)),
-                    bucket,
-                    "an item is at its hash"
-                );
-                assert!(!self.cells.is_orphan(item), "what is in the table is not only a reply's");
-                if self.cells.is_stale(item) {
-                    stale += 1;
-                    continue;
-                }
-                len += 1;
-                cells += self.cells.cells_of(item);
-                bytes +=
-                    first_release_cost(self.cells.key_bytes(item), self.cells.value_bytes(item));
-            }
-        }
-        assert_eq!((self.len, self.stale), (len, stale), "keys are counted");
-        assert_eq!((self.data_cells, self.first_release_bytes), (cells, bytes), "so is their cost");
-        assert!(self.stale == 0 || self.walk.is_some(), "who needs what is stale is there");
-        self.deadlines.check_invariants(&self.cells);
-        if self.flushed.is_empty() && self.stale == 0 {
-            let incomplete = self.incomplete.as_ref().map_or(0, |incomplete| {
-                let (key, value) = (
-                    self.cells.key_bytes(incomplete.item),
-                    self.cells.value_bytes(incomplete.item),
-                );
-                item_cells(key, value - incomplete.missing_bytes)
-            });
-            let counted = cells + self.orphan_cells + incomplete;
-            assert_eq!(self.cells.used(), counted, "no cell is lost");
-        }
-    }
 }
 
 /// The upper half of a key's hash.
 pub fn tag_of(key: &[u8]) -> u32 {
     (position_of(key) >> 31) as u32
-}
-
-/// The fingerprint of one item. It contains 63 bits of the key's hash instead of the key, which is enough to
-/// detect nodes that differ by accident.
-pub fn item_digest(cells: &Cells, item: CellId) -> u64 {
-    let gather = |pieces: super::cells::Pieces<'_>| pieces.flatten().copied().collect::<Vec<u8>>();
-    let (key, value) = (gather(cells.key(item)), gather(cells.value(item)));
-    siphash(position_of(&key), cells.deadline_ms(item), &value)
 }

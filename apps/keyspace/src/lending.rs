@@ -5,13 +5,25 @@
 
 use alloc::vec::Vec;
 
+use base::LogIndex;
+
 use super::cells::CellId;
-use super::keyspace::{ENTRY_CELLS_MAX, Keyspace, Part};
+use super::history::Change;
+use super::item::NewItem;
+use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
+use super::table::Bucket;
 
 /// About so many cells are looked at in one step.
 const STEP_CELLS: usize = 4_096;
 /// What finding a bucket costs, counted in cells.
 const BUCKET_CELLS: usize = 8;
+
+/// Where moving items continues: in the table, and then in the history.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Moving {
+    Bucket(Bucket),
+    Change(u64),
+}
 
 enum Step {
     Begin,
@@ -65,7 +77,7 @@ impl Keyspace {
         match self.next_loan_step() {
             Some(Step::Begin) => {
                 self.cells.begin_clearance(ENTRY_CELLS_MAX);
-                self.moving = Some(0);
+                self.moving = Some(Moving::Bucket(0));
             }
             Some(Step::Sort) => self.cells.sort(STEP_CELLS),
             Some(Step::Move) => self.move_items(),
@@ -78,23 +90,65 @@ impl Keyspace {
 
     fn move_items(&mut self) {
         let mut work = 0;
-        while work < STEP_CELLS && !self.cells.is_clear() {
-            self.moving = self.moving.and_then(|bucket| self.live.next_used(bucket));
-            let Some(bucket) = self.moving else { return };
-            work += self.items(bucket).map(|item| self.cells.cells_of(item)).sum::<usize>();
+        while work < STEP_CELLS
+            && !self.cells.is_clear()
+            && self.cells.available() >= ENTRY_CELLS_MAX
+        {
             work += BUCKET_CELLS;
-            let next = self.items(bucket).find(|item| self.cells.is_in_the_way(*item));
-            match next {
-                None => self.moving = Some(bucket + 1),
-                Some(_) if self.cells.available() < ENTRY_CELLS_MAX => return,
-                Some(item) => self.move_item(item),
-            }
+            self.moving = match self.moving {
+                Some(Moving::Bucket(bucket)) => Some(self.move_in_table(bucket, &mut work)),
+                Some(Moving::Change(position)) => self.move_in_history(position, &mut work),
+                None => return,
+            };
         }
     }
 
-    fn move_item(&mut self, item: CellId) {
-        let key: Vec<u8> = self.cells.key(item).flatten().copied().collect();
-        let (deadline_ms, modified) = (self.cells.deadline_ms(item), self.cells.modified(item));
-        self.put(&key, &[Part::ValueOf(item)], deadline_ms, modified);
+    fn move_in_table(&mut self, from: Bucket, work: &mut usize) -> Moving {
+        let Some(bucket) = self.live.next_used(from) else { return Moving::Change(0) };
+        let Some(item) = self.keys_and_leases(bucket).find(|it| self.is_in_the_way(*it, work))
+        else {
+            return Moving::Bucket(bucket + 1);
+        };
+        let copy = self.copy(item);
+        self.take_out(item);
+        self.discard(item);
+        self.take_in(copy);
+        Moving::Bucket(bucket)
+    }
+
+    fn move_in_history(&mut self, from: u64, work: &mut usize) -> Option<Moving> {
+        let position =
+            Some(from.max(self.history.start())).filter(|it| *it < self.history.end())?;
+        let change = self.history.at(position);
+        if let Some(item) = change.old.filter(|it| self.is_in_the_way(*it, work)) {
+            let copy = self.copy(item);
+            self.cells.set_past(copy, LogIndex(self.cells.ended(item)));
+            self.history.set(&mut self.cells, position, Change { old: Some(copy), ..change });
+            self.cells.clear_past(item);
+            self.free(item);
+        }
+        Some(Moving::Change(position + 1))
+    }
+
+    fn is_in_the_way(&self, item: CellId, work: &mut usize) -> bool {
+        let cells = &self.cells;
+        *work += cells.cells_of(item);
+        cells.is_in_the_way(item) || cells.extension(item).is_some_and(|it| cells.is_in_the_way(it))
+    }
+
+    /// Writes an item again. The copy takes its place in the order.
+    fn copy(&mut self, item: CellId) -> CellId {
+        let (cells, mut key) = (&mut self.cells, Vec::new());
+        cells.copy_key(item, &mut key);
+        let (tag, kind, value_bytes) = (cells.tag(item), cells.kind(item), cells.value_bytes(item));
+        let (deadline_ms, modified) = (cells.deadline_ms(item), cells.modified(item));
+        let new = NewItem { tag, kind, key: &key, value_bytes, deadline_ms, modified };
+        let (copy, mut end) = cells.begin_item(new);
+        cells.append_part_of(&mut end, item, 0, value_bytes);
+        if let Some(metadata) = cells.metadata(item) {
+            cells.extend(copy, metadata);
+            self.substitute(item, copy);
+        }
+        copy
     }
 }

@@ -5,15 +5,30 @@
 extern crate alloc;
 
 mod cells;
+mod checks;
 mod deadlines;
+mod extension;
 mod hash;
+mod history;
 mod item;
 mod keyspace;
+mod leases;
 mod lending;
+mod ordering;
+mod ranges;
+mod saving;
 mod table;
+mod treap;
+mod tree;
+mod undo;
 mod walk;
 
 pub use cells::{CELL_BYTES, CONTENT_BYTES, CellId, Cells, Pieces};
+pub use extension::Metadata;
 pub use hash::position_of;
-pub use item::{NEVER, NewItem, item_cells};
-pub use keyspace::{ENTRY_CELLS_MAX, Keyspace, Part, first_release_cost, tag_of};
+pub use history::{CHANGES_MAX, Change, Revisions};
+pub use item::{Kind, NEVER, NewItem, item_cells};
+pub use keyspace::{ENTRY_CELLS_MAX, Keyspace, Part, Properties, first_release_cost, tag_of};
+pub use leases::{LEASE_CELLS, Lease};
+pub use ranges::{Keys, Scan, Visit};
+pub use saving::Lineage;

@@ -44,7 +44,7 @@ impl Table {
     }
 
     /// Number of items.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.items
     }
 

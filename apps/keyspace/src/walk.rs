@@ -6,6 +6,7 @@
 //! `FLUSHALL` sets the whole table aside at once, and a walk in progress continues in that table.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use base::LogIndex;
 
@@ -40,6 +41,20 @@ pub struct Walk {
     last: LogIndex,
     /// The walk was aborted, but there are still stale items to free.
     is_abandoned: bool,
+    pub(super) past: Past,
+}
+
+/// The history at the start of a walk. Its items are visited first.
+#[derive(Debug)]
+pub(super) struct Past {
+    pub(super) ordered_below: u64,
+    pub(super) dropped: u64,
+    /// The position of the first change.
+    pub(super) first: u64,
+    /// The positions of the changes that are still needed.
+    pub(super) left: Range<u64>,
+    /// Whether the first of these has been visited.
+    is_open: bool,
 }
 
 impl Keyspace {
@@ -58,19 +73,40 @@ impl Keyspace {
             is_open: false,
             last,
             is_abandoned: false,
+            past: Past {
+                ordered_below: self.ordered_below,
+                dropped: self.history.revisions.dropped,
+                first: self.history.kept,
+                left: self.history.kept..self.history.end(),
+                is_open: false,
+            },
         });
     }
 
-    /// The next item of the walk, in the order of the keys' hashes. `None` at the end. The item remains
-    /// unchanged until the next call.
+    /// The next item of the walk, first those of the history, then the others in the order of their hashes.
+    /// `None` at the end. The item remains unchanged until the next call.
     pub fn next_walked(&mut self) -> Option<CellId> {
         loop {
             let walk = self.walk.as_mut().filter(|walk| !walk.is_abandoned)?;
+            let past = &mut walk.past;
+            past.left.start += u64::from(core::mem::take(&mut past.is_open));
+            if !past.left.is_empty() {
+                past.is_open = true;
+                match self.history.at(past.left.start).old {
+                    Some(item) => return Some(item),
+                    None => continue,
+                }
+            }
             if let Some(item) = walk.waiting.pop() {
                 return Some(item);
             }
             self.advance_walk();
         }
+    }
+
+    /// Whether the walk in progress needs the change at this position.
+    pub(super) fn is_walked(&self, position: u64) -> bool {
+        self.walk.as_ref().is_some_and(|it| !it.is_abandoned && it.past.left.contains(&position))
     }
 
     /// Aborts the walk.
@@ -163,6 +199,11 @@ impl Keyspace {
     /// Whether [`Keyspace::reclaim`] can free memory.
     #[inline]
     pub fn can_reclaim(&self) -> bool {
+        self.has_items_to_free() || self.can_free_change()
+    }
+
+    #[inline]
+    fn has_items_to_free(&self) -> bool {
         let walked = self.walk.as_ref().and_then(|walk| walk.flushed);
         let is_abandoned = self.walk.as_ref().is_some_and(|walk| walk.is_abandoned);
         is_abandoned || self.flushed.len() > usize::from(walked.is_some())
@@ -170,8 +211,11 @@ impl Keyspace {
 
     /// Frees about this many items that are no longer needed.
     pub fn reclaim(&mut self, items_max: usize) {
+        if self.can_free_change() {
+            self.free_changes(items_max);
+        }
         let mut left = items_max;
-        while left > 0 && self.can_reclaim() {
+        while left > 0 && self.has_items_to_free() {
             left -= 1;
             if self.walk.as_ref().is_some_and(|walk| walk.is_abandoned) {
                 self.advance_walk();

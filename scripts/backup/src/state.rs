@@ -32,6 +32,7 @@ impl State {
     pub(crate) fn of(replay: Replay) -> anyhow::Result<State> {
         let (mut machine, mut states) = replay.finish().map_err(anyhow::Error::msg)?;
         machine.forget_sessions();
+        machine.forget_history();
         let mut registry = Registry::new();
         let mut schedule = sched::state::State::new(Capacities::NODE);
         let mut security = security::State::default();
@@ -133,6 +134,7 @@ impl State {
     pub(crate) fn skip_to(&mut self, index: LogIndex) {
         if index > self.index() {
             self.machine.skip(index);
+            self.machine.forget_history();
         }
     }
 

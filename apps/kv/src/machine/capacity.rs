@@ -6,6 +6,8 @@ use sessions::Settings;
 
 /// The first version with [`Settings`]. Later versions add state machines.
 pub const VERSION: u32 = 1;
+/// The first version with hashes, sorted sets, lists, scripts and ordered keys.
+pub const TYPES_VERSION: u32 = 10;
 /// Sessions take at most one part in this many of a snapshot, …
 const SESSIONS_SHARE: u64 = 8;
 /// … and at most this many bytes.

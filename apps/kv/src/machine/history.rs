@@ -22,7 +22,7 @@ const MISSING: u64 = 1 << 63;
 pub struct History {
     /// The entry that enabled versions; no key has a lower one. Snapshots of the first release contain no
     /// versions, so nodes disagree on earlier ones.
-    since: LogIndex,
+    pub(super) since: LogIndex,
     /// The entry that last removed all keys.
     flushed: LogIndex,
     /// For each group, the entry that last removed one of its keys after that. Groups beyond the end have 0.

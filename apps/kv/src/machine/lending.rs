@@ -1,6 +1,6 @@
 //! Lends memory of the store to others.
 
-use keyspace::{CELL_BYTES, ENTRY_CELLS_MAX};
+use keyspace::{CELL_BYTES, ENTRY_CELLS_MAX, Keyspace};
 
 use super::KvMachine;
 
@@ -9,10 +9,19 @@ impl KvMachine {
     /// are rejected, so all nodes must call it between the same entries, and after every restore.
     pub fn set_ceiling(&mut self, bytes: u64) {
         self.ceiling = usize::try_from(bytes / CELL_BYTES as u64).unwrap_or(usize::MAX);
+        self.seal();
     }
 
     /// Maximum number of cells for the data.
     pub(super) fn data_cells_max(&self) -> usize {
+        match self.keyspace.has_order() {
+            true => Keyspace::beside_history(self.capacity()),
+            false => self.capacity(),
+        }
+    }
+
+    /// Maximum number of cells for the data and its history.
+    pub(super) fn capacity(&self) -> usize {
         (self.settings.store_bytes / CELL_BYTES as u64).min(self.ceiling as u64) as usize
     }
 

@@ -25,10 +25,12 @@ mod export;
 mod history;
 mod lcs;
 mod lending;
+mod ordered;
 mod read;
 mod restore;
 mod snapshot;
 mod transaction;
+mod usage;
 mod write;
 
 use alloc::collections::TryReserveError;
@@ -47,7 +49,7 @@ use crate::Mutant;
 use crate::command::Write;
 use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
-pub use capacity::{VERSION, supported_settings};
+pub use capacity::{TYPES_VERSION, VERSION, supported_settings};
 use events::Event;
 pub(crate) use events::{EVENTS, Events};
 use history::History;
@@ -115,6 +117,8 @@ pub enum Decision {
     Policy(Reply, Arc<Policy>),
     /// The command is this write to the store.
     Write(Grant, Write),
+    /// This function executes the command on the store.
+    Execute(fn(&mut KvMachine, &[u8]) -> Reply),
 }
 
 impl From<Reply> for Decision {
@@ -263,7 +267,7 @@ impl KvMachine {
         });
         let Ok((stamp, request)) = entry else { return self.refuse_malformed() };
         self.advance_clock(stamp);
-        let Some((request, write)) = request else { return Applied::TICK };
+        let Some((request, write)) = request else { return self.end_tick() };
         let grant = Write::split_grant(&request.command).0;
         self.apply_request(&request, |machine| machine.execute_granted(grant, &write))
     }
@@ -283,7 +287,7 @@ impl KvMachine {
         self.skip(index);
         let Ok(entry) = Entry::decode(payload) else { return self.refuse_malformed() };
         self.advance_clock(entry.stamp());
-        let Entry::Request { request, .. } = entry else { return Applied::TICK };
+        let Entry::Request { request, .. } = entry else { return self.end_tick() };
         self.apply_request(&request, |machine| {
             match execute(machine.clock_ms(), index, &request.command).into() {
                 Decision::Reply(reply) => reply.into(),
@@ -291,9 +295,15 @@ impl KvMachine {
                     machine.policy = policy;
                     reply.into()
                 }
+                Decision::Execute(execute) => execute(machine, &request.command).into(),
                 Decision::Write(grant, write) => machine.execute_granted(grant, &write),
             }
         })
+    }
+
+    fn end_tick(&mut self) -> Applied {
+        self.seal();
+        Applied::TICK
     }
 
     fn refuse_malformed(&mut self) -> Applied {
@@ -304,10 +314,13 @@ impl KvMachine {
     /// Advances the clock to the time of an entry. Removes expired keys, up to a limit.
     fn advance_clock(&mut self, stamp: Stamp) {
         self.sessions.advance_clock(stamp);
-        for _ in 0..limits::KV_EXPIRED_PER_ENTRY_MAX {
-            let Some(item) = self.keyspace.first_expired(self.clock_ms()) else { break };
-            self.remove(item, Event::Expired);
-            self.counters.expired += 1;
+        let mut removed = 0;
+        while removed < limits::KV_EXPIRED_PER_ENTRY_MAX
+            && let Some(item) = self.keyspace.first_expired(self.clock_ms())
+        {
+            let keys = self.remove_key_or_lease(item, Event::Expired);
+            self.counters.expired += keys as u64;
+            removed += keys.max(1);
         }
     }
 
@@ -322,6 +335,7 @@ impl KvMachine {
         }
         self.settings =
             Settings { version: settings.version.max(self.settings.version), ..settings };
+        self.seal();
     }
 
     /// Skips the entry at `index`, which is not for a state machine: a leader's no-op, for example.
@@ -331,6 +345,7 @@ impl KvMachine {
     pub fn skip(&mut self, index: LogIndex) {
         assert!(index > self.applied, "entry {index} is applied after {}", self.applied);
         self.applied = index;
+        self.keyspace.begin_entry(index);
     }
 
     /// Executes a request, unless it was executed before or is out of order.
@@ -364,6 +379,7 @@ impl KvMachine {
                 Outcome::OutOfOrder
             }
         };
+        self.seal();
         Applied { request: Some(request.id), outcome }
     }
 
@@ -401,45 +417,6 @@ impl KvMachine {
     /// The earliest deadline of a key, by the cluster's clock. It may have passed already.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         self.keyspace.next_deadline_ms()
-    }
-
-    /// Number of keys. Expired keys count until an entry removes them.
-    pub fn len(&self) -> usize {
-        self.keyspace.len()
-    }
-
-    /// Whether there are no keys.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Number of keys that have a deadline.
-    pub fn deadlines(&self) -> usize {
-        self.keyspace.deadlines()
-    }
-
-    /// Memory used by keys and values, in bytes.
-    pub fn memory_bytes(&self) -> usize {
-        self.keyspace.data_cells() * CELL_BYTES
-    }
-
-    /// Maximum memory for keys and values, in bytes. Until the cluster has agreed on a limit, the real one
-    /// depends on the sizes of the values, and this is an approximation for long ones.
-    pub fn memory_max_bytes(&self) -> usize {
-        match self.settings.version {
-            0 => limits::KV_FIRST_RELEASE_MAX_BYTES,
-            _ => self.data_cells_max() * CELL_BYTES,
-        }
-    }
-
-    /// Memory in use for data, in bytes, including what is about to be freed.
-    pub fn memory_used_bytes(&self) -> usize {
-        self.keyspace.cells().used() * CELL_BYTES
-    }
-
-    /// Memory of orphaned values, which only unsent replies need, in bytes.
-    pub fn orphan_bytes(&self) -> usize {
-        self.keyspace.orphan_cells() * CELL_BYTES
     }
 
     /// Event counters of the state machine.

@@ -10,16 +10,16 @@ use core::hash::Hasher;
 use base::codec::{DecodeError, Reader};
 use base::{LogIndex, limits};
 use bytes::Bytes;
-use keyspace::{CELL_BYTES, Keyspace, NewItem, item_cells, position_of};
+use keyspace::{CELL_BYTES, Keyspace, Kind, Lineage, NewItem, position_of};
 use sessions::{Sessions, Stamp};
 use siphasher::sip::SipHasher24;
 
 use super::Settings;
 use super::history::History;
 use super::snapshot::{
-    CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, SECTION,
-    SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION,
-    SETTINGS, STATE, States, VERSION,
+    CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, ORDER, ORDERED_ITEM,
+    SECOND_RELEASE, SECTION, SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS,
+    SECTION_STORE, SESSION, SETTINGS, STATE, States, TYPED_ITEM, VERSION, head_bytes,
 };
 use super::{KvMachine, Restored};
 
@@ -101,8 +101,8 @@ pub struct Restore {
     states: Vec<(u16, Vec<u8>)>,
     items: u64,
     digest: u64,
-    /// The hash and the key of the last item. Items must be in ascending order.
-    last: Option<(u64, Vec<u8>)>,
+    /// The hash and the key of the last item, and whether it is a lease. Present items must ascend.
+    last: Option<(u64, Vec<u8>, bool)>,
     partial: Option<Partial>,
     /// The beginning of an incomplete record.
     pending: Vec<u8>,
@@ -137,7 +137,7 @@ impl Restore {
         keyspace: &mut Option<&mut Keyspace>,
     ) -> Result<(), RestoreError> {
         while !bytes.is_empty() {
-            bytes = self.take_value(bytes, keyspace);
+            bytes = self.take_value(bytes, keyspace)?;
             if self.partial.is_some() || bytes.is_empty() {
                 break;
             }
@@ -164,14 +164,14 @@ impl Restore {
         keyspace: &mut Option<&mut Keyspace>,
     ) -> Result<&'a [u8], RestoreError> {
         loop {
-            bytes = self.take_value(bytes, keyspace);
+            bytes = self.take_value(bytes, keyspace)?;
             let Some((length, behind)) = bytes.split_first_chunk::<4>() else { return Ok(bytes) };
             let length = u32::from_le_bytes(*length) as usize;
             if length == 0 || length > RECORD_MAX_BYTES {
                 return Err(RestoreError::Malformed);
             }
             let Some(kind) = behind.first() else { return Ok(bytes) };
-            if [ITEM, OLD_ITEM].contains(kind) {
+            if [ITEM, OLD_ITEM, TYPED_ITEM, ORDERED_ITEM].contains(kind) {
                 match self.begin_item(length, behind, keyspace)? {
                     Some(rest) => bytes = rest,
                     None => return Ok(bytes),
@@ -180,18 +180,22 @@ impl Restore {
                 let Some((record, rest)) = behind.split_at_checked(length) else {
                     return Ok(bytes);
                 };
-                self.take_record(record)?;
+                self.take_record(record, keyspace)?;
                 bytes = rest;
             }
         }
     }
 
-    fn take_record(&mut self, record: &[u8]) -> Result<(), RestoreError> {
+    fn take_record(
+        &mut self,
+        record: &[u8],
+        keyspace: &mut Option<&mut Keyspace>,
+    ) -> Result<(), RestoreError> {
         let mut reader = Reader::new(record);
         let kind = reader.u8()?;
         match (self.expected, kind) {
             (Expected::Head, HEAD) => self.take_head(reader),
-            (Expected::Contents(_), SECTION) if self.version == VERSION => {
+            (Expected::Contents(_), SECTION) if self.version > FIRST_RELEASE => {
                 self.expected = Expected::Contents(reader.u16()?);
                 Ok(reader.finish()?)
             }
@@ -219,7 +223,15 @@ impl Restore {
             (Expected::Contents(0), SESSION) if self.version == FIRST_RELEASE => {
                 self.take_session(reader)
             }
-            (Expected::Contents(_), END) => self.take_end(reader),
+            (Expected::Contents(SECTION_STORE), ORDER) if self.version == VERSION => {
+                let Some(keyspace) = keyspace else { return Ok(()) };
+                keyspace.restore_order(&mut reader, self.applied)?;
+                Ok(reader.finish()?)
+            }
+            (Expected::Contents(_), END) => {
+                keyspace.as_mut().map_or(Ok(()), |it| it.complete_history())?;
+                self.take_end(reader)
+            }
             _ => Err(RestoreError::Malformed),
         }
     }
@@ -251,7 +263,7 @@ impl Restore {
                 let stamp = Stamp { time_ms: reader.u64()?, offset_ms: None };
                 self.sessions.advance_clock(stamp);
             }
-            VERSION => self.applied = reader.log_index()?,
+            SECOND_RELEASE | VERSION => self.applied = reader.log_index()?,
             version => return Err(RestoreError::Version(version)),
         }
         self.expected = Expected::Contents(0);
@@ -273,13 +285,19 @@ impl Restore {
         record: &'a [u8],
         keyspace: &mut Option<&mut Keyspace>,
     ) -> Result<Option<&'a [u8]>, RestoreError> {
-        let (is_old, head_bytes) = match (self.expected, self.version, record[0]) {
-            (Expected::Contents(0), FIRST_RELEASE, OLD_ITEM) => (true, 13),
-            (Expected::Contents(SECTION_STORE), VERSION, ITEM) => (false, 21),
+        let is_old = match (self.expected, self.version, record[0]) {
+            (Expected::Contents(0), FIRST_RELEASE, OLD_ITEM) => true,
+            (Expected::Contents(SECTION_STORE), _, ITEM)
+            | (Expected::Contents(SECTION_STORE), VERSION, TYPED_ITEM..) => false,
             _ => return Err(RestoreError::Malformed),
         };
         let mut reader = Reader::new(&record[1..]);
-        let Some(head) = record.get(..head_bytes) else { return Ok(None) };
+        let Some(head) = record.get(..head_bytes(record[0])) else { return Ok(None) };
+        let kind = if record[0] >= TYPED_ITEM { reader.u8()? } else { 0 };
+        let kind = Kind::of(kind).ok_or(RestoreError::Malformed)?;
+        let lineage =
+            (record[0] == ORDERED_ITEM).then(|| Lineage::decode(&mut reader)).transpose()?;
+        let is_past = lineage.is_some_and(|it| it.is_past());
         let deadline_ms = reader.u64()?;
         let modified = if is_old { self.applied } else { reader.log_index()? };
         let key_bytes = reader.u32()? as usize;
@@ -290,17 +308,17 @@ impl Restore {
             return Err(RestoreError::Malformed);
         }
         let Ok(key) = reader.bytes(key_bytes) else { return Ok(None) };
-        let index = (position_of(key), key.to_vec());
-        if self.last.as_ref().is_some_and(|last| *last >= index) {
+        let index = (position_of(key), key.to_vec(), kind == Kind::Lease);
+        if self.last.as_ref().is_some_and(|last| is_past || *last >= index) {
             return Err(RestoreError::Malformed);
         }
         let hasher = SipHasher24::new_with_keys(index.0, deadline_ms);
         let tag = (index.0 >> 31) as u32;
-        let new = NewItem { tag, key, value_bytes, deadline_ms, modified };
+        let new = NewItem { tag, kind, key, value_bytes, deadline_ms, modified };
         if let Some(keyspace) = keyspace {
-            begin_in(keyspace, new)?;
+            begin_in(keyspace, new, lineage)?;
         }
-        self.last = Some(index);
+        self.last = (!is_past).then_some(index);
         self.partial = Some(Partial { left: value_bytes, hasher });
         Ok(Some(reader.rest()))
     }
@@ -310,8 +328,8 @@ impl Restore {
         &mut self,
         bytes: &'a [u8],
         keyspace: &mut Option<&mut Keyspace>,
-    ) -> &'a [u8] {
-        let Some(partial) = &mut self.partial else { return bytes };
+    ) -> Result<&'a [u8], RestoreError> {
+        let Some(partial) = &mut self.partial else { return Ok(bytes) };
         let (value, rest) = bytes.split_at(bytes.len().min(partial.left));
         partial.left -= value.len();
         if self.version == FIRST_RELEASE {
@@ -322,7 +340,7 @@ impl Restore {
         }
         if partial.left == 0 {
             if let Some(keyspace) = keyspace {
-                keyspace.complete();
+                keyspace.complete()?;
             }
             self.items += 1;
             if self.version == FIRST_RELEASE {
@@ -330,7 +348,7 @@ impl Restore {
             }
             self.partial = None;
         }
-        rest
+        Ok(rest)
     }
 
     fn take_end(&mut self, mut reader: Reader<'_>) -> Result<(), RestoreError> {
@@ -347,13 +365,16 @@ impl Restore {
 }
 
 /// Stores the header and the key of an item, if there is enough memory for the whole item.
-fn begin_in(keyspace: &mut Keyspace, new: NewItem<'_>) -> Result<(), RestoreError> {
+fn begin_in(
+    keyspace: &mut Keyspace,
+    new: NewItem<'_>,
+    lineage: Option<Lineage>,
+) -> Result<(), RestoreError> {
     let cells = keyspace.cells();
-    if cells.available() < item_cells(new.key.len(), new.value_bytes) {
+    if cells.available() < keyspace.item_cells(new.key.len(), new.value_bytes) {
         return Err(RestoreError::TooLarge { bytes_max: (cells.total() * CELL_BYTES) as u64 });
     }
-    keyspace.begin(new);
-    Ok(())
+    Ok(keyspace.begin(new, lineage)?)
 }
 
 impl KvMachine {
@@ -361,7 +382,7 @@ impl KvMachine {
     /// [`finish_restore`](Self::finish_restore), no entry may be applied and nothing may be read.
     pub fn begin_restore(&mut self) {
         self.abandon_snapshot();
-        self.keyspace.clear();
+        self.keyspace.reset();
         self.sessions.clear();
         self.restore = Some(Restore::default());
     }
@@ -373,7 +394,7 @@ impl KvMachine {
 
     /// Aborts the restore and resets the state machine. No entry may have been applied before.
     pub fn abandon_restore(&mut self) {
-        self.keyspace.clear();
+        self.keyspace.reset();
         self.restore = None;
     }
 

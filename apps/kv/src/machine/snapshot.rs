@@ -13,6 +13,9 @@
 //!   others (257…)  state 10  bytes                  any number of pieces
 //!   store (256)    history 11  since:8  flushed:8  count:2  { group:2  removed:8 }…  notifications:2
 //!                  item 9  deadline_ms:8  modified:8  key length:4  key  value
+//!                  order 12  see `Keyspace::encode_order`          before the items
+//!                  typed item 13  kind:1, then as an item
+//!                  ordered item 14  kind:1  `Lineage`:40, then as an item
 //! end       4  sessions:8  items:8                 once, last
 //! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error   6 nil array
 //! ```
@@ -25,6 +28,8 @@
 //! ([`super::Settings`]), and every later release can read it. Items are sorted by the hashes of their keys,
 //! sessions by their origins.
 //!
+//! Records from 12 on need version 3, which is only written once the store needs one of them.
+//!
 //! A snapshot is written in parts while entries are applied. The sessions are small and written at the start.
 //! The items are read by a [walk](keyspace::Keyspace::begin_walk).
 
@@ -34,13 +39,14 @@ use core::hash::Hasher;
 use base::LogIndex;
 use base::codec::Writer;
 use bytes::Bytes;
-use keyspace::{CellId, Cells, position_of};
+use keyspace::{CellId, Cells, Keyspace, Kind, Lineage, position_of};
 use siphasher::sip::SipHasher24;
 
 use super::KvMachine;
 
 pub(super) const FIRST_RELEASE: u8 = 1;
-pub(super) const VERSION: u8 = 2;
+pub(super) const SECOND_RELEASE: u8 = 2;
+pub(super) const VERSION: u8 = 3;
 
 pub(super) const HEAD: u8 = 1;
 pub(super) const SESSION: u8 = 2;
@@ -53,6 +59,9 @@ pub(super) const CLOCK: u8 = 8;
 pub(super) const ITEM: u8 = 9;
 pub(super) const STATE: u8 = 10;
 pub(super) const HISTORY: u8 = 11;
+pub(super) const ORDER: u8 = 12;
+pub(super) const TYPED_ITEM: u8 = 13;
+pub(super) const ORDERED_ITEM: u8 = 14;
 
 pub(super) const SECTION_MEMBERS: u16 = 1;
 pub(super) const SECTION_CLOCK: u16 = 2;
@@ -139,6 +148,9 @@ impl KvMachine {
             section(&mut bytes, SECTION_STORE);
             record(&mut bytes, HISTORY, |writer| self.history.encode(writer));
         }
+        if self.keyspace.has_order() {
+            record(&mut bytes, ORDER, |writer| self.keyspace.encode_order(writer));
+        }
         self.snapshot = Some(Snapshot {
             version: if is_first_release { FIRST_RELEASE } else { VERSION },
             bytes,
@@ -158,7 +170,8 @@ impl KvMachine {
 
     fn write_heads(&self, configuration: &[u8], bytes: &mut Vec<u8>) {
         record(bytes, HEAD, |writer| {
-            writer.u8(VERSION).log_index(self.applied);
+            let version = if self.keyspace.is_plain() { SECOND_RELEASE } else { VERSION };
+            writer.u8(version).log_index(self.applied);
         });
         section(bytes, SECTION_MEMBERS);
         record(bytes, SETTINGS, |writer| {
@@ -184,7 +197,7 @@ impl KvMachine {
                     snapshot.write_value(self.keyspace.cells(), item, done, bytes_max);
                 }
                 None => match self.keyspace.next_walked() {
-                    Some(item) => snapshot.begin_item(self.keyspace.cells(), item),
+                    Some(item) => snapshot.begin_item(&self.keyspace, item),
                     None => snapshot.end(),
                 },
             }
@@ -207,14 +220,27 @@ impl KvMachine {
 
 impl Snapshot {
     /// Writes the header and the key of an item.
-    fn begin_item(&mut self, cells: &Cells, item: CellId) {
+    fn begin_item(&mut self, keyspace: &Keyspace, item: CellId) {
+        let cells = keyspace.cells();
+        let (kind, lineage) = (cells.kind(item), keyspace.lineage(item));
         let is_first_release = self.version == FIRST_RELEASE;
         let (key_bytes, value_bytes) = (cells.key_bytes(item), cells.value_bytes(item));
-        let head_bytes = if is_first_release { 13 } else { 21 };
+        let record = match (kind, lineage) {
+            _ if is_first_release => OLD_ITEM,
+            (Kind::String, None) => ITEM,
+            (_, None) => TYPED_ITEM,
+            (_, Some(_)) => ORDERED_ITEM,
+        };
         let deadline_ms = cells.deadline_ms(item);
         let mut writer = Writer::new(&mut self.bytes);
-        writer.u32((head_bytes + key_bytes + value_bytes) as u32);
-        writer.u8(if is_first_release { OLD_ITEM } else { ITEM }).u64(deadline_ms);
+        writer.u32((head_bytes(record) + key_bytes + value_bytes) as u32).u8(record);
+        if record >= TYPED_ITEM {
+            writer.u8(kind as u8);
+        }
+        if let Some(lineage) = lineage {
+            lineage.encode(&mut writer);
+        }
+        writer.u64(deadline_ms);
         if !is_first_release {
             writer.log_index(cells.modified(item));
         }
@@ -260,6 +286,16 @@ impl Snapshot {
             }
         });
         self.is_complete = true;
+    }
+}
+
+/// The length of this kind of record up to the key of its item.
+pub(super) fn head_bytes(record: u8) -> usize {
+    match record {
+        OLD_ITEM => 13,
+        ITEM => 21,
+        TYPED_ITEM => 22,
+        _ => 22 + Lineage::BYTES,
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::Command;
 use crate::command::Read;
 use base::NodeId;
-use keyspace::{NEVER, Part};
+use keyspace::{Part, Properties};
 use proptest::prelude::*;
 
 /// A state machine that executes the commands of one client immediately.
@@ -434,10 +434,10 @@ proptest! {
             let [key, value]: [Vec<u8>; 2] =
                 [cells.key(item), cells.value(item)].map(|pieces| pieces.flatten().copied().collect());
             let deadline_ms = cells.deadline_ms(item);
-            copy.machine.keyspace.put(&key, &[Part::Bytes(&value)], deadline_ms, LogIndex(9));
+            copy.machine.keyspace.put(&key, &[Part::Bytes(&value)], Properties { deadline_ms, ..Properties::PLAIN });
         }
         prop_assert_eq!(copy.machine.keyspace.digest(), bench.machine.keyspace.digest());
-        copy.machine.keyspace.put(b"another", &[], NEVER, LogIndex(9));
+        copy.machine.keyspace.put(b"another", &[], Properties::PLAIN);
         prop_assert_ne!(copy.machine.keyspace.digest(), bench.machine.keyspace.digest());
     }
 }

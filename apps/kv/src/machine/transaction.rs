@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
-use keyspace::{ENTRY_CELLS_MAX, item_cells};
+use keyspace::ENTRY_CELLS_MAX;
 
 use super::KvMachine;
 use super::answer::{Answer, Field};
@@ -56,7 +56,7 @@ impl Needs {
     #[inline(never)]
     fn add_write(&mut self, machine: &KvMachine, key: &Bytes, length: usize) {
         let longest = length.max(self.longest(machine, key));
-        let cells = item_cells(key.len(), longest);
+        let cells = machine.keyspace.item_cells(key.len(), longest);
         let growth = Growth { longest: longest as u32, cells: cells as u32 };
         self.cells += cells;
         self.cost += 1 + length / BYTES_PER_LOOKUP;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use acl::{Grant, Policy};
 use base::limits;
 use bytes::Bytes;
-use keyspace::{CellId, ENTRY_CELLS_MAX, NEVER, Part, first_release_cost, item_cells};
+use keyspace::{CellId, ENTRY_CELLS_MAX, Kind, NEVER, Part, Properties, first_release_cost};
 
 use super::answer::Answer;
 use super::events::Event;
@@ -158,7 +158,7 @@ impl KvMachine {
         let is_first_release = self.settings.version == 0;
         let cost = |key_bytes, value_bytes| match is_first_release {
             true => first_release_cost(key_bytes, value_bytes),
-            false => item_cells(key_bytes, value_bytes),
+            false => self.keyspace.item_cells(key_bytes, value_bytes),
         };
         let cells = self.keyspace.cells();
         let cost_of = |item| cost(cells.key_bytes(item), cells.value_bytes(item));
@@ -195,10 +195,22 @@ impl KvMachine {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[Part<'_>], deadline_ms: u64, event: Event) {
+        self.put_kind(Kind::String, key, value, deadline_ms, event);
+    }
+
+    pub(super) fn put_kind(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: &[Part<'_>],
+        deadline_ms: u64,
+        event: Event,
+    ) {
         if self.events.is_some() {
             self.note_put(event, key);
         }
-        self.keyspace.put(key, value, deadline_ms, self.applied);
+        let lease = if self.keyspace.has_order() { self.lease_after(key, event) } else { 0 };
+        self.keyspace.put(key, value, Properties { kind, deadline_ms, lease });
     }
 
     fn set(&mut self, set: &Set) -> Answer {
@@ -252,7 +264,8 @@ impl KvMachine {
     }
 
     pub(super) fn set_several(&mut self, pairs: &[(Bytes, Bytes)]) -> Reply {
-        let cells = pairs.iter().map(|(key, value)| item_cells(key.len(), value.len()));
+        let cells =
+            pairs.iter().map(|(key, value)| self.keyspace.item_cells(key.len(), value.len()));
         if cells.sum::<usize>() > ENTRY_CELLS_MAX {
             return TOO_LARGE;
         }
@@ -335,7 +348,7 @@ impl KvMachine {
     pub(super) fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
         if deadline_ms > self.clock_ms() {
             self.note_item(if deadline_ms == NEVER { Event::Persist } else { Event::Expire }, item);
-            self.keyspace.set_deadline(item, deadline_ms, self.applied);
+            self.keyspace.set_deadline(item, deadline_ms);
         } else {
             self.remove(item, Event::Del);
         }

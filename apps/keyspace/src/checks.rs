@@ -1,0 +1,105 @@
+//! Fingerprints and invariants, by which tests find nodes that differ or are broken.
+
+use alloc::vec::Vec;
+
+use base::codec::Writer;
+
+use super::cells::{CellId, Cells};
+use super::extension::Metadata;
+use super::hash::{position_of, siphash};
+use super::item::item_cells;
+use super::keyspace::{Keyspace, first_release_cost};
+
+impl Keyspace {
+    /// A fingerprint of all items, independent of their order. This reads all data.
+    pub fn digest(&self) -> u64 {
+        let items = self.live.used().flat_map(|bucket| self.keys_and_leases(bucket));
+        items.fold(self.history_digest(), |digest, item| {
+            digest.wrapping_add(item_digest(&self.cells, item))
+        })
+    }
+
+    /// Checks all invariants.
+    ///
+    /// # Panics
+    /// If one is violated.
+    pub fn check_invariants(&self) {
+        let (mut len, mut stale, mut cells, mut bytes) = (0, 0, 0, 0);
+        for bucket in self.live.used() {
+            for item in self.live.items(&self.cells, bucket) {
+                assert_eq!(
+                    self.live.bucket_of(self.cells.tag(item)),
+                    bucket,
+                    "an item is at its hash"
+                );
+                assert!(!self.cells.is_orphan(item), "what is in the table is not only a reply's");
+                if self.cells.is_stale(item) {
+                    stale += 1;
+                    continue;
+                }
+                len += 1;
+                cells += self.cells.cells_of(item);
+                bytes +=
+                    first_release_cost(self.cells.key_bytes(item), self.cells.value_bytes(item));
+            }
+        }
+        assert_eq!((self.len, self.stale), (len, stale), "keys are counted");
+        assert_eq!(
+            (self.data_cells, self.first_release_bytes()),
+            (cells, bytes),
+            "so is their cost"
+        );
+        assert!(self.stale == 0 || self.walk.is_some(), "who needs what is stale is there");
+        self.deadlines.check_invariants(&self.cells);
+        self.check_order();
+        let past = self.history.check_invariants(&self.cells);
+        if self.flushed.is_empty() && self.stale == 0 {
+            let incomplete = self.incomplete.as_ref().map_or(0, |incomplete| {
+                let (key, value) = (
+                    self.cells.key_bytes(incomplete.item),
+                    self.cells.value_bytes(incomplete.item),
+                );
+                item_cells(key, value - incomplete.missing_bytes)
+                    + usize::from(self.cells.extension(incomplete.item).is_some())
+            });
+            let counted = cells + past + self.orphan_cells + incomplete;
+            assert_eq!(self.cells.used(), counted, "no cell is lost");
+        }
+    }
+
+    /// 0 without order.
+    fn history_digest(&self) -> u64 {
+        if !self.has_order() {
+            return 0;
+        }
+        let mut order = Vec::new();
+        self.encode_order(&mut Writer::new(&mut order));
+        let changes = self.changes_after(self.history.revisions.dropped);
+        changes.fold(position_of(&order), |digest, change| {
+            let item = item_digest(&self.cells, change.old.unwrap_or(change.item()));
+            siphash(digest, item, &change.revision(&self.cells).to_le_bytes())
+        })
+    }
+
+    fn check_order(&self) {
+        self.order.check_invariants(&self.cells);
+        self.leases.check_invariants(&self.cells);
+        self.leased.check_invariants(&self.cells, super::leases::compare);
+        assert!(!self.is_ordered() || self.unordered() == 0, "all keys are in the tree");
+        for id in self.lease_ids() {
+            let lease = self.lease(id).expect("leases are in the table");
+            assert_eq!(lease.keys, self.keys_of_lease(lease.item).len(), "its keys are counted");
+        }
+    }
+}
+
+/// The fingerprint of one item. It contains 63 bits of the key's hash instead of the key, which is enough to
+/// detect nodes that differ by accident.
+fn item_digest(cells: &Cells, item: CellId) -> u64 {
+    let gather = |pieces: super::cells::Pieces<'_>| pieces.flatten().copied().collect::<Vec<u8>>();
+    let (key, value) = (gather(cells.key(item)), gather(cells.value(item)));
+    let rest = cells.metadata(item).map_or(0, |Metadata { created, version, lease }| {
+        siphash(created, version, &lease.to_le_bytes())
+    });
+    siphash(position_of(&key) ^ rest ^ cells.kind(item) as u64, cells.deadline_ms(item), &value)
+}

@@ -1,0 +1,104 @@
+//! Leases: deadlines that several keys of an ordered keyspace share.
+//!
+//! A lease is an item that clients do not see, with its ID as the key, so it expires, moves and is saved like
+//! any other. A key with a lease has no deadline of its own, and uses those links for a treap of all such keys.
+
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use super::cells::{CellId, Cells};
+use super::extension::{Link, Metadata, Number};
+use super::item::{Kind, NewItem, item_cells};
+use super::keyspace::{Keyspace, tag_of};
+use super::tree;
+
+/// The number of cells of a lease.
+pub const LEASE_CELLS: usize = item_cells(size_of::<u64>(), 0) + 1;
+
+/// A lease.
+#[derive(Clone, Copy, Debug)]
+pub struct Lease {
+    /// Its item, which has the deadline. Its keys must be removed before it.
+    pub item: CellId,
+    /// The time to live that was granted, in seconds.
+    pub ttl: u64,
+    /// The number of its keys.
+    pub keys: usize,
+}
+
+pub(crate) fn compare(cells: &Cells, one: CellId, other: CellId) -> Ordering {
+    cells.lease(one).cmp(&cells.lease(other)).then_with(|| cells.compare_keys(one, other))
+}
+
+impl Keyspace {
+    /// The lease with this ID, even if it is expired.
+    pub fn lease(&self, id: u64) -> Option<Lease> {
+        let key = id.to_be_bytes();
+        let item = self.find(tag_of(&key), &key, true)?;
+        let keys = self.cells.number(item, Number::Change) as usize;
+        Some(Lease { item, ttl: self.cells.metadata(item)?.created, keys })
+    }
+
+    /// Creates or renews a lease.
+    ///
+    /// # Panics
+    /// As for [`Keyspace::put`].
+    pub fn put_lease(&mut self, id: u64, ttl: u64, deadline_ms: u64) {
+        let (key, modified) = (&id.to_be_bytes(), self.index);
+        let (tag, kind) = (tag_of(key), Kind::Lease);
+        let new = NewItem { tag, kind, key, value_bytes: 0, deadline_ms, modified };
+        let (item, _) = self.cells.begin_item(new);
+        self.cells.extend(item, Metadata { created: ttl, ..Metadata::default() });
+        match self.lease(id) {
+            Some(before) => {
+                self.substitute(before.item, item);
+                self.take_out(before.item);
+                self.discard(before.item);
+            }
+            None => self.enter_lease(item),
+        }
+        self.take_in(item);
+    }
+
+    /// In a snapshot, some keys precede their lease.
+    pub(crate) fn enter_lease(&mut self, item: CellId) {
+        self.leases.insert(&mut self.cells, item);
+        tree::count(&mut self.cells, item, 1);
+        let keys = self.keys_of_lease(item).len();
+        self.cells.set_number(item, Number::Change, keys as u32);
+    }
+
+    /// Adds an item to the keys of its lease (1), or removes it (-1).
+    #[inline(never)]
+    pub(crate) fn bind(&mut self, item: CellId, change: i32) {
+        match change {
+            1 => self.leased.insert(&mut self.cells, item, compare),
+            _ => self.leased.remove(&mut self.cells, item, compare),
+        }
+        if let Some(Lease { item, keys, .. }) = self.lease(self.cells.lease(item)) {
+            self.cells.set_number(item, Number::Change, (keys as u32).wrapping_add_signed(change));
+        }
+    }
+
+    /// The items that the item of a lease owns, in the order of their keys.
+    pub fn keys_of_lease(&self, lease: CellId) -> Vec<CellId> {
+        let id = self.id_of(lease);
+        self.leased.select(&self.cells, &|item| self.cells.lease(item).cmp(&id))
+    }
+
+    /// The number of leases.
+    pub fn lease_count(&self) -> usize {
+        self.leases.len(&self.cells)
+    }
+
+    /// Their IDs, ascending.
+    pub fn lease_ids(&self) -> impl Iterator<Item = u64> {
+        let first = self.leases.gap(&self.cells, Some(&[])).after;
+        core::iter::successors(first, |it| tree::step(&self.cells, *it, Link::Right, false))
+            .map(|item| self.id_of(item))
+    }
+
+    fn id_of(&self, lease: CellId) -> u64 {
+        self.cells.key(lease).flatten().fold(0, |id, byte| id << 8 | u64::from(*byte))
+    }
+}

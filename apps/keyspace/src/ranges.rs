@@ -1,0 +1,102 @@
+//! Reads an ordered keyspace by ranges of keys, at any revision that is in memory.
+
+use super::cells::{CellId, Cells};
+use super::extension::Link;
+use super::keyspace::Keyspace;
+use super::tree::step;
+
+/// Some keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Keys<'a> {
+    /// This one.
+    One(&'a [u8]),
+    /// From the first one up to the second, which is not included, or else up to the end.
+    Range(&'a [u8], Option<&'a [u8]>),
+}
+
+/// The iterator returned by [`Keyspace::scan`].
+#[derive(Debug)]
+pub struct Scan<'a> {
+    cells: &'a Cells,
+    next: Option<CellId>,
+    last: Option<CellId>,
+    is_descending: bool,
+    /// `None` for the present.
+    revision: Option<u64>,
+    /// The number of items that were looked at.
+    pub work: usize,
+}
+
+/// A key that a [`Scan`] has come across.
+#[derive(Clone, Copy, Debug)]
+pub struct Visit {
+    /// An item with the key.
+    pub key: CellId,
+    /// Its item at the revision. Which keys without one are visited differs between nodes.
+    pub item: Option<CellId>,
+}
+
+impl Iterator for Scan<'_> {
+    type Item = Visit;
+
+    fn next(&mut self) -> Option<Visit> {
+        let (cells, key) = (self.cells, self.next.take()?);
+        if Some(key) != self.last {
+            let side = if self.is_descending { Link::Left } else { Link::Right };
+            self.next = step(cells, key, side, self.revision.is_none());
+        }
+        self.work += 1;
+        let mut item = Some(key);
+        if let Some(revision) = self.revision {
+            while let Some(newer) = item.filter(|it| cells.modified(*it).0 > revision) {
+                item = cells.link(newer, Link::Older);
+                self.work += 1;
+            }
+            item = item.filter(|it| !cells.is_past(*it) || cells.ended(*it) > revision);
+        }
+        Some(Visit { key, item })
+    }
+}
+
+impl Keyspace {
+    /// Visits keys in order, as they were at a revision. Expired keys exist until an entry removes them.
+    pub fn scan(&self, keys: Keys<'_>, revision: u64, is_descending: bool) -> Scan<'_> {
+        let cells = &self.cells;
+        let revision = Some(revision).filter(|it| *it < self.revisions().current);
+        let inward = |item, side| match revision.is_none() && cells.is_past(item) {
+            true => step(cells, item, side, true),
+            false => Some(item),
+        };
+        let ends = match keys {
+            Keys::One(key) => {
+                let deleted = || revision.and_then(|_| self.order.gap(cells, Some(key)).after);
+                let item =
+                    self.item_of(key).or_else(|| deleted().filter(|it| cells.has_key(*it, key)));
+                item.zip(item)
+            }
+            Keys::Range(start, end) => {
+                let low =
+                    self.order.gap(cells, Some(start)).after.and_then(|it| inward(it, Link::Right));
+                let high = self.order.gap(cells, end).before.and_then(|it| inward(it, Link::Left));
+                low.zip(high).filter(|(low, high)| cells.compare_keys(*low, *high).is_le())
+            }
+        };
+        let (low, high) = ends.unzip();
+        let (next, last) = if is_descending { (high, low) } else { (low, high) };
+        Scan { cells, next, last, is_descending, revision, work: 0 }
+    }
+
+    /// The present items of some keys, in order.
+    pub fn present(&self, keys: Keys<'_>) -> impl Iterator<Item = CellId> + use<'_> {
+        self.scan(keys, u64::MAX, false).map(|visit| visit.key)
+    }
+
+    /// Their number, in logarithmic time.
+    pub fn count_present(&self, keys: Keys<'_>) -> usize {
+        let rank = |key| self.order.gap(&self.cells, key).rank;
+        match keys {
+            Keys::One(key) => usize::from(self.item_of(key).is_some()),
+            Keys::Range(start, end) => rank(end).saturating_sub(rank(Some(start))),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! A treap in the headers of items: a search tree, and a heap by pseudo-random priority. Its expected depth
+//! is logarithmic, whatever the order of insertion. An item is in at most one such tree.
+
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use super::cells::{CellId, Cells};
+
+/// The order of a tree, in which no two items are equal.
+pub trait Order: Fn(&Cells, CellId, CellId) -> Ordering {}
+
+impl<F: Fn(&Cells, CellId, CellId) -> Ordering> Order for F {}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Treap {
+    root: Option<CellId>,
+}
+
+/// A position in the tree.
+#[derive(Clone, Copy, Debug)]
+enum Edge {
+    Root,
+    Left(CellId),
+    Right(CellId),
+}
+
+/// The priority of an item in the heap. The finalizer of MurmurHash3 gives adjacent items unrelated
+/// priorities.
+pub(crate) fn priority(item: CellId) -> u32 {
+    let mut bits = item.link();
+    bits = (bits ^ (bits >> 16)).wrapping_mul(0x85eb_ca6b);
+    bits = (bits ^ (bits >> 13)).wrapping_mul(0xc2b2_ae35);
+    bits ^ (bits >> 16)
+}
+
+impl Treap {
+    pub fn first(&self, cells: &Cells) -> Option<CellId> {
+        let mut first = self.root?;
+        while let Some(earlier) = cells.left(first) {
+            first = earlier;
+        }
+        Some(first)
+    }
+
+    fn at(&self, cells: &Cells, edge: Edge) -> Option<CellId> {
+        match edge {
+            Edge::Root => self.root,
+            Edge::Left(parent) => cells.left(parent),
+            Edge::Right(parent) => cells.right(parent),
+        }
+    }
+
+    fn put(&mut self, cells: &mut Cells, edge: Edge, item: Option<CellId>) {
+        match edge {
+            Edge::Root => self.root = item,
+            Edge::Left(parent) => cells.set_left(parent, item),
+            Edge::Right(parent) => cells.set_right(parent, item),
+        }
+    }
+
+    pub fn insert(&mut self, cells: &mut Cells, item: CellId, compare: impl Order) {
+        let mut edge = Edge::Root;
+        while let Some(above) = self.at(cells, edge)
+            && priority(above) > priority(item)
+        {
+            edge = match compare(cells, item, above) {
+                Ordering::Less => Edge::Left(above),
+                Ordering::Equal | Ordering::Greater => Edge::Right(above),
+            };
+        }
+        let below = self.at(cells, edge);
+        self.put(cells, edge, Some(item));
+        self.split(cells, below, item, compare);
+    }
+
+    /// Splits the tree `rest` into the left and right subtrees of `item`.
+    fn split(
+        &mut self,
+        cells: &mut Cells,
+        mut rest: Option<CellId>,
+        item: CellId,
+        compare: impl Order,
+    ) {
+        let (mut left, mut right) = (Edge::Left(item), Edge::Right(item));
+        while let Some(top) = rest {
+            if compare(cells, top, item) == Ordering::Less {
+                self.put(cells, left, Some(top));
+                left = Edge::Right(top);
+                rest = cells.right(top);
+            } else {
+                self.put(cells, right, Some(top));
+                right = Edge::Left(top);
+                rest = cells.left(top);
+            }
+        }
+        self.put(cells, left, None);
+        self.put(cells, right, None);
+    }
+
+    /// Removes an item. Its place in the order must not have changed since it was inserted.
+    ///
+    /// # Panics
+    /// If the item is not in the tree.
+    pub fn remove(&mut self, cells: &mut Cells, item: CellId, compare: impl Order) {
+        let mut edge = Edge::Root;
+        loop {
+            let above = self.at(cells, edge).expect("the item is in the tree");
+            if above == item {
+                break;
+            }
+            edge = match compare(cells, item, above) {
+                Ordering::Less => Edge::Left(above),
+                Ordering::Equal | Ordering::Greater => Edge::Right(above),
+            };
+        }
+        let (left, right) = (cells.left(item), cells.right(item));
+        self.merge(cells, edge, left, right);
+    }
+
+    /// Merges two trees at `edge`. All items of `left` must precede those of `right`.
+    fn merge(
+        &mut self,
+        cells: &mut Cells,
+        mut edge: Edge,
+        mut left: Option<CellId>,
+        mut right: Option<CellId>,
+    ) {
+        while let (Some(one), Some(other)) = (left, right) {
+            if priority(one) >= priority(other) {
+                self.put(cells, edge, Some(one));
+                (edge, left) = (Edge::Right(one), cells.right(one));
+            } else {
+                self.put(cells, edge, Some(other));
+                (edge, right) = (Edge::Left(other), cells.left(other));
+            }
+        }
+        self.put(cells, edge, left.or(right));
+    }
+
+    /// The items that are equal to what `locate` looks for, in order.
+    pub fn select(&self, cells: &Cells, locate: &dyn Fn(CellId) -> Ordering) -> Vec<CellId> {
+        let (mut found, mut waiting, mut next) = (Vec::new(), Vec::new(), self.root);
+        loop {
+            while let Some(item) = next {
+                let place = locate(item);
+                waiting.extend(place.is_eq().then_some(item));
+                next = if place.is_lt() { cells.right(item) } else { cells.left(item) };
+            }
+            let Some(item) = waiting.pop() else { return found };
+            found.push(item);
+            next = cells.right(item);
+        }
+    }
+
+    /// Returns the number of items.
+    pub fn check_invariants(&self, cells: &Cells, compare: impl Order) -> usize {
+        let items = self.select(cells, &|_| Ordering::Equal);
+        assert!(
+            items.is_sorted_by(|one, next| compare(cells, *one, *next).is_lt()),
+            "items ascend"
+        );
+        for &item in &items {
+            for child in [cells.left(item), cells.right(item)].into_iter().flatten() {
+                assert!(priority(child) <= priority(item), "the tree is a heap");
+            }
+        }
+        items.len()
+    }
+}

@@ -1,0 +1,76 @@
+//! Takes back writes of the current entry, for a script that exceeds a limit.
+
+use alloc::vec::Vec;
+
+use super::cells::CellId;
+use super::keyspace::Keyspace;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    Added(CellId),
+    /// The item is pinned.
+    Removed(CellId),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Undo {
+    steps: Vec<Step>,
+    cells: usize,
+}
+
+impl Keyspace {
+    /// Records all writes to keys until [`Keyspace::end_undo`] or [`Keyspace::roll_back`], one of which must
+    /// follow within the same entry. No memory is freed meanwhile, and the keyspace must not be cleared.
+    pub fn begin_undo(&mut self) {
+        self.undo = Some(Undo::default());
+    }
+
+    /// The cells of all items that were written since then; the same number on all nodes.
+    pub fn undo_cells(&self) -> usize {
+        self.undo.as_ref().map_or(0, |undo| undo.cells)
+    }
+
+    #[cold]
+    pub(crate) fn record(&mut self, step: Step) {
+        let Some(undo) = &mut self.undo else { return };
+        undo.steps.push(step);
+        match step {
+            Step::Added(item) => undo.cells += self.cells.cells_of(item),
+            Step::Removed(item) => self.pin(item),
+        }
+    }
+
+    /// Keeps the writes.
+    pub fn end_undo(&mut self) {
+        for step in self.undo.take().unwrap_or_default().steps {
+            if let Step::Removed(item) = step {
+                self.unpin(item);
+            }
+        }
+    }
+
+    /// Takes them back. They leave no trace in versions or in the history.
+    pub fn roll_back(&mut self) {
+        for step in self.undo.take().unwrap_or_default().steps.into_iter().rev() {
+            match step {
+                Step::Added(item) => self.remove(item),
+                Step::Removed(item) => self.revive(item),
+            }
+        }
+    }
+
+    fn revive(&mut self, item: CellId) {
+        if self.cells.is_stale(item) {
+            self.live.unlink(&mut self.cells, item);
+            self.stale -= 1;
+        } else if self.cells.is_orphan(item) {
+            self.orphan_cells -= self.cells.cells_of(item);
+        }
+        self.cells.clear_stale_and_orphan(item);
+        if self.cells.extension(item).is_some() {
+            self.reenter(item);
+        }
+        self.take_in(item);
+        self.unpin(item);
+    }
+}

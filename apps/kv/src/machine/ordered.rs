@@ -1,0 +1,106 @@
+//! The store as an ordered key space with revisions and leases, for state machines that
+//! [execute](super::Decision::Execute) their commands on it. Redis clients are told of these writes too.
+
+use keyspace::{CellId, Keyspace, Kind, Part, Properties};
+
+use super::KvMachine;
+use super::events::Event;
+
+impl KvMachine {
+    /// The keys, their history, and the leases.
+    pub fn keyspace(&self) -> &Keyspace {
+        &self.keyspace
+    }
+
+    /// The revision that has written an item, which is its [version](Self::version).
+    pub fn revision_of(&self, item: CellId) -> u64 {
+        self.version_of(Some(item)).0
+    }
+
+    /// Orders some more keys. Returns false, and changes nothing, if the data would not fit once all are.
+    pub fn order_more(&mut self) -> bool {
+        let needed = self.keyspace.data_cells() + self.keyspace.unordered();
+        let fits = needed <= Keyspace::beside_history(self.capacity());
+        if fits {
+            self.keyspace.order_more(self.history.since, self.applied);
+        }
+        fits
+    }
+
+    /// By how many cells the data may grow.
+    pub fn spare_cells(&self) -> usize {
+        self.data_cells_max().saturating_sub(self.keyspace.data_cells())
+    }
+
+    /// Sets a key that has this lease, or 0. The caller has checked the limits.
+    pub fn put_leased(&mut self, key: &[u8], value: Part<'_>, lease: u64) {
+        let kind = match value {
+            Part::ValueOf(item) => self.keyspace.cells().kind(item),
+            _ => Kind::String,
+        };
+        if self.events.is_some() {
+            self.note_put(Event::Set, key);
+        }
+        self.keyspace.put(key, &[value], Properties { kind, lease, ..Properties::PLAIN });
+    }
+
+    /// Creates or renews a lease that lasts `ttl` seconds. The caller has checked the limits.
+    pub fn put_lease(&mut self, id: u64, ttl: u64) {
+        self.keyspace.put_lease(id, ttl, self.clock_ms().saturating_add(ttl * 1000));
+    }
+
+    /// Deletes a key, or a lease with its keys.
+    pub fn delete_item(&mut self, item: CellId) {
+        self.remove_key_or_lease(item, Event::Del);
+    }
+
+    /// Returns the number of keys that are gone.
+    pub(super) fn remove_key_or_lease(&mut self, item: CellId, event: Event) -> usize {
+        if self.keyspace.cells().kind(item) != Kind::Lease {
+            self.remove(item, event);
+            return 1;
+        }
+        let keys = self.keyspace.keys_of_lease(item);
+        keys.iter().for_each(|key| self.remove(*key, event));
+        self.keyspace.remove(item);
+        keys.len()
+    }
+
+    /// Prepares a write of Redis to an ordered key, and returns the lease that the key keeps. As with a
+    /// deadline, a command that only edits the value leaves it.
+    #[inline(never)]
+    pub(super) fn lease_after(&mut self, key: &[u8], event: Event) -> u64 {
+        let Some(item) = self.keyspace.item_of(key) else { return 0 };
+        if self.deadline_of(Some(item)) <= self.clock_ms() {
+            // Watchers see that it has expired.
+            self.keyspace.remove(item);
+            return 0;
+        }
+        if matches!(event, Event::Set | Event::New) { 0 } else { self.keyspace.cells().lease(item) }
+    }
+
+    /// See [`Keyspace::compact`].
+    pub fn compact(&mut self, revision: u64) {
+        self.keyspace.compact(revision);
+    }
+
+    /// See [`Keyspace::hold`].
+    pub fn hold(&mut self, revision: Option<u64>) {
+        self.keyspace.hold(revision);
+    }
+
+    /// Drops the history, for a new cluster. Clients of the old one must read everything again.
+    pub fn forget_history(&mut self) {
+        if self.keyspace.has_order() {
+            self.keyspace.forget_history(self.applied);
+        }
+    }
+
+    /// Follows every change of the data or of the capacity.
+    #[inline]
+    pub(super) fn seal(&mut self) {
+        if self.keyspace.has_order() && self.restore.is_none() {
+            self.keyspace.seal(self.capacity());
+        }
+    }
+}
