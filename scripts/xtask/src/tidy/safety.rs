@@ -7,6 +7,7 @@ use super::tree::{File, Tree};
 
 /// Where `unsafe` may be, and why. A crate without any of these places forbids it.
 const UNSAFE_PLACES: &[(&str, &str)] = &[
+    ("apps/lua/src/bridge.rs", "Lua is written in C"),
     ("drivers/pool/src/", "memory that a device may touch is handed out by it"),
     ("drivers/virtio/", "rings are shared with a device"),
     ("drivers/vswitch/src/port/", "file descriptors come from another process"),

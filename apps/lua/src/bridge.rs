@@ -1,0 +1,262 @@
+//! The calls between Rust and C; `c/bridge.h` has the same declarations.
+
+use alloc::vec::Vec;
+use core::ffi::{CStr, c_char, c_void};
+use core::{mem, ptr, slice};
+
+use bytes::Bytes;
+use sessions::Reply;
+
+use crate::exchange::{self, Exchange};
+use crate::{MEMORY_MAX_BYTES, STEPS_MAX, numbers};
+
+#[repr(C)]
+#[expect(dead_code, reason = "C makes the values")]
+pub(crate) enum Status {
+    Done,
+    /// The reply describes an error.
+    Failed,
+    NoSteps,
+    NoMemory,
+    TooDeep,
+    /// The exchange knows why.
+    Refused,
+}
+
+/// In the reply of a script, `Array` starts every list, and one of the last three ends it.
+#[repr(C)]
+#[expect(dead_code, reason = "C makes the values")]
+enum Kind {
+    Nil,
+    Integer,
+    Bulk,
+    Double,
+    Status,
+    Error,
+    Array,
+    Map,
+    Set,
+    End,
+}
+
+#[repr(C)]
+struct Item {
+    kind: Kind,
+    number: i64,
+    data: *const u8,
+}
+
+impl Item {
+    fn number(kind: Kind, number: i64) -> Item {
+        Item { kind, number, data: ptr::null() }
+    }
+
+    fn text(kind: Kind, text: &[u8]) -> Item {
+        Item { kind, number: text.len() as i64, data: text.as_ptr() }
+    }
+}
+
+#[repr(C)]
+struct Job {
+    arena: *mut u64,
+    size: usize,
+    used: usize,
+    steps: i64,
+    random: u64,
+    source: *const u8,
+    source_size: usize,
+    exchange: *mut c_void,
+}
+
+// The panic of a host unwinds through C, so that tests can report it. C keeps the current job in a variable
+// for each thread; in the image that is a plain static, because a node has one thread.
+unsafe extern "C-unwind" {
+    fn script_prepare(job: &mut Job) -> Status;
+    fn script_compile(job: &mut Job) -> Status;
+    fn script_evaluate(job: &mut Job) -> Status;
+}
+
+pub(crate) enum Task {
+    Compile,
+    Evaluate { random: u64 },
+}
+
+/// All memory of Lua.
+pub(crate) struct Arena {
+    /// Never moves, because it contains pointers to itself.
+    memory: Vec<u64>,
+    /// The used part of the memory when the libraries had been opened. Every run starts from it.
+    prepared: Vec<u64>,
+}
+
+impl Arena {
+    pub fn new() -> Arena {
+        let mut arena =
+            Arena { memory: alloc::vec![0; MEMORY_MAX_BYTES / 8], prepared: Vec::new() };
+        let mut job = arena.job(b"", STEPS_MAX);
+        // SAFETY: the job describes an empty arena, and this task uses no exchange.
+        let status = unsafe { script_prepare(&mut job) };
+        assert!(matches!(status, Status::Done), "the libraries fit the limits");
+        arena.prepared = arena.memory[..job.used / 8].to_vec();
+        arena
+    }
+
+    fn job(&mut self, source: &[u8], steps: u32) -> Job {
+        self.memory[..self.prepared.len()].copy_from_slice(&self.prepared);
+        Job {
+            arena: self.memory.as_mut_ptr(),
+            size: MEMORY_MAX_BYTES,
+            used: self.prepared.len() * 8,
+            steps: steps.into(),
+            random: 0,
+            source: source.as_ptr(),
+            source_size: source.len(),
+            exchange: ptr::null_mut(),
+        }
+    }
+
+    pub fn perform(
+        &mut self,
+        task: Task,
+        source: &[u8],
+        steps: &mut u32,
+        exchange: &mut Exchange<'_>,
+    ) -> Status {
+        let budget = STEPS_MAX.min(*steps);
+        let mut job = Job { exchange: ptr::from_mut(exchange).cast(), ..self.job(source, budget) };
+        // SAFETY: the arena has the prepared state at its original address. The source and the exchange are
+        // borrowed until the call returns, and the next job overwrites all that refers to them.
+        let status = unsafe {
+            match task {
+                Task::Compile => script_compile(&mut job),
+                Task::Evaluate { random } => {
+                    job.random = random;
+                    script_evaluate(&mut job)
+                }
+            }
+        };
+        *steps -= budget - u32::try_from(job.steps).unwrap_or(0);
+        status
+    }
+}
+
+// SAFETY: no other symbol starts with `script_`.
+#[unsafe(no_mangle)]
+extern "C" fn script_input(exchange: &Exchange<'_>, list: u32, index: usize) -> Item {
+    let word = exchange.inputs[list as usize].get(index);
+    word.map_or(Item::number(Kind::Nil, 0), |word| Item::text(Kind::Bulk, word))
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn script_word(
+    exchange: &mut Exchange<'_>,
+    data: *const u8,
+    size: usize,
+) -> bool {
+    // SAFETY: C passes a string with its length.
+    exchange.add_word(unsafe { slice::from_raw_parts(data, size) }).is_some()
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+extern "C-unwind" fn script_call(exchange: &mut Exchange<'_>) -> i64 {
+    exchange.call().map_or(-1, i64::from)
+}
+
+// SAFETY: the name is unique. C copies the item's text before it uses the exchange again.
+#[unsafe(no_mangle)]
+extern "C" fn script_receive(exchange: &mut Exchange<'_>) -> Item {
+    match exchange.receive() {
+        Reply::Ok => Item::text(Kind::Status, b"OK"),
+        Reply::Simple(text) => Item::text(Kind::Status, text.as_bytes()),
+        Reply::Error(text) => Item::text(Kind::Error, text),
+        Reply::Integer(number) => Item::number(Kind::Integer, *number),
+        Reply::Bulk(data) | Reply::Text(data) | Reply::Double(data) => Item::text(Kind::Bulk, data),
+        Reply::Nil | Reply::NilArray => Item::number(Kind::Nil, 0),
+        Reply::Array(list)
+        | Reply::Set(list)
+        | Reply::Map(list)
+        | Reply::Push(list)
+        | Reply::Pairs(list) => {
+            let list = mem::take(list);
+            Item::number(Kind::Array, exchange.enter(list) as i64)
+        }
+    }
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn script_reply(exchange: &mut Exchange<'_>, item: Item) -> bool {
+    let text: &[u8] = match item.kind {
+        Kind::Array => {
+            exchange.open_list();
+            return true;
+        }
+        // SAFETY: for these, C passes a string with its length.
+        Kind::Bulk | Kind::Double | Kind::Status | Kind::Error => unsafe {
+            slice::from_raw_parts(item.data, item.number as usize)
+        },
+        _ => b"",
+    };
+    if exchange.admit(text).is_none() {
+        return false;
+    }
+    let part = match item.kind {
+        Kind::Nil | Kind::Array => Reply::Nil,
+        Kind::Integer => Reply::Integer(item.number),
+        Kind::Bulk => Reply::Bulk(Bytes::copy_from_slice(text)),
+        Kind::Double => Reply::Double(Bytes::copy_from_slice(text)),
+        Kind::Status => exchange::status(text),
+        Kind::Error => crate::error(&[text]),
+        Kind::Map => Reply::Map(exchange.close_list()),
+        Kind::Set => Reply::Set(exchange.close_list()),
+        Kind::End => Reply::Array(exchange.close_list()),
+    };
+    exchange.add(part);
+    true
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn script_sha1(data: *const u8, size: usize, hex: *mut [u8; 40]) {
+    // SAFETY: C passes a string with its length, and room for the result.
+    unsafe { hex.write(crate::hex_digest(slice::from_raw_parts(data, size))) }
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn script_format(
+    out: *mut u8,
+    room: usize,
+    form: *const c_char,
+    number: f64,
+    text: *const c_char,
+) -> i64 {
+    // SAFETY: both strings end with a zero, and `out` is an array of `room` bytes, at least one.
+    unsafe {
+        let text = if text.is_null() { c"" } else { CStr::from_ptr(text) };
+        let (result, steps) =
+            numbers::format(CStr::from_ptr(form).to_bytes(), number, text.to_bytes());
+        let size = result.len().min(room - 1);
+        out.copy_from_nonoverlapping(result.as_ptr(), size);
+        out.add(size).write(0);
+        steps as i64
+    }
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn script_parse(text: *const u8, size: usize, number: &mut f64) -> i64 {
+    // SAFETY: C passes a string with its length.
+    let parsed = numbers::parse(unsafe { slice::from_raw_parts(text, size) });
+    let Some((value, steps)) = parsed else { return -1 };
+    *number = value;
+    steps as i64
+}
+
+// SAFETY: the name is unique.
+#[unsafe(no_mangle)]
+extern "C" fn script_math(function: numbers::Function, x: f64, y: f64) -> f64 {
+    function.compute(x, y)
+}

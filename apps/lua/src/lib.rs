@@ -1,0 +1,159 @@
+//! Runs the scripts of `EVAL` with the reference implementation of Lua 5.1, which Redis uses too.
+//!
+//! The outcome of a run, including the steps that it takes, depends only on its arguments and on the replies
+//! of its [`Host`]. See `docs/internals/scripts.md`.
+#![no_std]
+
+extern crate alloc;
+
+mod bridge;
+mod exchange;
+mod header;
+mod numbers;
+
+use bytes::Bytes;
+use sessions::Reply;
+
+use bridge::{Arena, Status, Task};
+use exchange::Exchange;
+
+/// The most steps that a run may take. An instruction of Lua takes one to five.
+pub const STEPS_MAX: u32 = 400_000;
+/// The memory of a run. No garbage is collected, so this limits all that the script allocates.
+pub const MEMORY_MAX_BYTES: usize = 768 * 1024;
+/// The size of each command that a script calls, and of its own reply. Each part counts 64 bytes more.
+pub const MESSAGE_MAX_BYTES: usize = 256 * 1024;
+/// The length of a script.
+pub const SOURCE_MAX_BYTES: usize = 32 * 1024;
+
+/// A limit has ended a script. The text is a whole Redis error.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Exceeded(pub &'static str);
+
+impl Exceeded {
+    /// See [`STEPS_MAX`].
+    pub const STEPS: Exceeded =
+        Exceeded("ERR the script takes too many steps; nothing was changed");
+    /// See [`MEMORY_MAX_BYTES`].
+    pub const MEMORY: Exceeded =
+        Exceeded("ERR the script allocates more than 768 KiB of memory; nothing was changed");
+    /// See [`MESSAGE_MAX_BYTES`].
+    pub const MESSAGE: Exceeded =
+        Exceeded("ERR a command or the reply of the script exceeds 256 KiB; nothing was changed");
+    /// A reply has more than 32 levels of lists.
+    pub const DEPTH: Exceeded =
+        Exceeded("ERR the reply of the script has more than 32 levels; nothing was changed");
+    /// See [`SOURCE_MAX_BYTES`].
+    pub const SOURCE: Exceeded = Exceeded("ERR the script is longer than 32 KiB");
+}
+
+/// Executes the commands of a script.
+pub trait Host {
+    /// Executes a command of at least one word. Returns its reply, and the steps to charge for it.
+    ///
+    /// # Errors
+    /// A limit of the host, which ends the script.
+    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded>;
+}
+
+/// The name of a script: its SHA-1.
+#[inline(never)]
+pub fn digest(source: &[u8]) -> [u8; 20] {
+    sha1_smol::Sha1::from(source).digest().bytes()
+}
+
+fn hex_digest(source: &[u8]) -> [u8; 40] {
+    let mut text = [0; 40];
+    hex::encode_to_slice(digest(source), &mut text).expect("a byte has two digits");
+    text
+}
+
+/// Whether the script's first line has the flag `no-writes`. It is up to the [`Host`] to refuse writes then.
+pub fn is_read_only(source: &[u8]) -> bool {
+    header::parse(source).is_ok_and(|script| script.is_read_only)
+}
+
+/// Runs scripts. From its first use on, it keeps [`MEMORY_MAX_BYTES`] and about 24 KiB more.
+#[derive(Default)]
+pub struct Engine {
+    arena: Option<Arena>,
+}
+
+impl core::fmt::Debug for Engine {
+    fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        formatter.write_str("Engine")
+    }
+}
+
+impl Engine {
+    /// Compiles a script, in at most [`STEPS_MAX`] steps.
+    ///
+    /// # Errors
+    /// The reply for a script that is malformed or exceeds a limit.
+    pub fn check(&mut self, source: &[u8]) -> Result<(), Reply> {
+        let exchange = Exchange::new([&[], &[]], None);
+        match self.perform(Task::Compile, source, &mut { STEPS_MAX }, exchange) {
+            Ok(Reply::Nil) => Ok(()),
+            Ok(error) => Err(error),
+            Err(Exceeded(text)) => Err(Reply::error(text)),
+        }
+    }
+
+    /// Runs a script. `steps` is what is left of the caller's budget; the run subtracts what it takes, which
+    /// is at most [`STEPS_MAX`]. `seed` starts `math.random`. An error of the script is a reply.
+    ///
+    /// # Errors
+    /// The limit that has ended the script. The caller must undo its commands.
+    pub fn run(
+        &mut self,
+        source: &[u8],
+        keys: &[Bytes],
+        arguments: &[Bytes],
+        seed: u64,
+        steps: &mut u32,
+        host: &mut dyn Host,
+    ) -> Result<Reply, Exceeded> {
+        // Consecutive seeds must not give similar first numbers.
+        let random = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 16;
+        let exchange = Exchange::new([keys, arguments], Some(host));
+        self.perform(Task::Evaluate { random }, source, steps, exchange)
+    }
+
+    fn perform(
+        &mut self,
+        task: Task,
+        source: &[u8],
+        steps: &mut u32,
+        mut exchange: Exchange<'_>,
+    ) -> Result<Reply, Exceeded> {
+        if source.len() > SOURCE_MAX_BYTES {
+            return Err(Exceeded::SOURCE);
+        }
+        let body = match header::parse(source) {
+            Ok(script) => script.body,
+            Err(error) => return Ok(error),
+        };
+        match self.arena.get_or_insert_with(Arena::new).perform(task, body, steps, &mut exchange) {
+            Status::Done => Ok(exchange.reply),
+            Status::Failed => Ok(failure(&exchange.reply, source)),
+            Status::NoSteps => Err(Exceeded::STEPS),
+            Status::NoMemory => Err(Exceeded::MEMORY),
+            Status::TooDeep => Err(Exceeded::DEPTH),
+            Status::Refused => Err(exchange.refusal),
+        }
+    }
+}
+
+/// The reply for an error, which is described by its text and, after a zero, its place.
+fn failure(description: &Reply, source: &[u8]) -> Reply {
+    let Reply::Bulk(text) = description else { return Reply::error("ERR unknown error") };
+    let Some(end) = text.iter().position(|&byte| byte == 0) else { return error(&[text]) };
+    error(&[&text[..end], b" script: ", &hex_digest(source), b", on ", &text[end + 1..], b"."])
+}
+
+/// An error without line breaks, which would end it early in RESP.
+fn error(parts: &[&[u8]]) -> Reply {
+    let mut text = parts.concat();
+    text.iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
+    Reply::Error(text.into())
+}
