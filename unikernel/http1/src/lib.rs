@@ -29,7 +29,7 @@ pub use message::{
 };
 pub use parse::{RequestLine, parse_request, parse_response, parse_trailers};
 pub use section::{ENDPOINT_FIELDS_MAX, Persistence, Section};
-pub use write::{Encoder, write_request, write_response};
+pub use write::{Encoder, reason, write_request, write_response};
 
 /// Who reads a message. The roles have their own limits, and differ on unusual syntax.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

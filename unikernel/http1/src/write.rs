@@ -107,7 +107,7 @@ pub fn write_response(
 }
 
 /// The reason phrase of a common status. It is only for people, and may be empty.
-fn reason(status: u16) -> &'static str {
+pub fn reason(status: u16) -> &'static str {
     match status {
         100 => "Continue",
         101 => "Switching Protocols",

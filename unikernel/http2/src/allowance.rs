@@ -15,26 +15,32 @@ const REFILL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A token bucket.
 pub struct Allowance {
-    frames: u64,
+    frames: u32,
+    /// Multiplies the burst and the growth with time.
+    scale: u32,
     refilled: Instant,
 }
 
 impl Allowance {
     /// A full allowance.
-    pub fn new() -> Allowance {
-        Allowance { frames: BURST_MAX, refilled: Instant::ORIGIN }
+    pub fn new(scale: u32) -> Allowance {
+        Allowance { frames: BURST_MAX as u32 * scale, scale, refilled: Instant::ORIGIN }
     }
 
     /// Adds what is due for the time that has passed.
     pub fn refill(&mut self, now: Instant) {
         let intervals = now.since(self.refilled).as_nanos() / REFILL_INTERVAL.as_nanos();
         self.refilled += REFILL_INTERVAL.times(intervals);
-        self.frames = BURST_MAX.min(self.frames + intervals);
+        self.frames = self.plus(intervals.min(BURST_MAX) as u32 * self.scale);
     }
 
     /// Adds one frame, for useful work.
     pub fn earn(&mut self) {
-        self.frames = BURST_MAX.min(self.frames + 1);
+        self.frames = self.plus(1);
+    }
+
+    fn plus(&self, frames: u32) -> u32 {
+        (self.frames + frames).min(BURST_MAX as u32 * self.scale)
     }
 
     /// Takes one frame.

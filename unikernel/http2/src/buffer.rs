@@ -20,6 +20,7 @@ pub struct Buffer {
 
 impl Buffer {
     /// The waiting bytes.
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
@@ -27,6 +28,12 @@ impl Buffer {
     /// The number of waiting bytes.
     pub fn len(&self) -> usize {
         self.bytes.len() - self.start
+    }
+
+    /// Whether no bytes wait.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Adds bytes at the back.

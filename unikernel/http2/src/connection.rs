@@ -81,6 +81,8 @@ pub struct Connection {
     pub(super) head_max_bytes: usize,
     pub(super) own_streams_max: usize,
     own_stream_window: i32,
+    /// False if no stream is blocked, which saves looking at each.
+    pub(super) may_have_blocked: Cell<bool>,
     pub(super) is_holding: bool,
     pub(super) closed: Closed,
     pub(super) peer_stream_window: i32,
@@ -108,6 +110,15 @@ impl Connection {
         connection
     }
 
+    /// The same for clients of gRPC. They cancel calls whose deadlines pass, all at once and again and again, so
+    /// the limit on floods grows with the streams. Their deadlines also fill any table, so it gets 2 KiB.
+    pub fn server_for_grpc(streams_max: usize) -> Connection {
+        let mut connection = Connection::server_for(streams_max, PROXY_HEAD_MAX_BYTES);
+        connection.allowance = Allowance::new(streams_max.div_ceil(STREAMS_MAX) as u32);
+        connection.write_settings(&[(setting::HEADER_TABLE_SIZE, 2 * 1_024)]);
+        connection
+    }
+
     /// The client's end. Its preface is in the output, and it can send requests at once.
     pub fn client() -> Connection {
         let mut connection = Connection::new(Role::Client, Input::NEXT_FRAME);
@@ -123,7 +134,7 @@ impl Connection {
             payload: Buffer::default(),
             block: None,
             decoder: Decoder::new(),
-            allowance: Allowance::new(),
+            allowance: Allowance::new(1),
             output: Buffer::default(),
             events: VecDeque::new(),
             streams: VecDeque::new(),
@@ -143,6 +154,7 @@ impl Connection {
             head_max_bytes: PROXY_HEAD_MAX_BYTES,
             own_streams_max: STREAMS_MAX,
             own_stream_window: STREAM_WINDOW,
+            may_have_blocked: Cell::new(false),
             is_holding: false,
             closed: Closed::new(),
             peer_stream_window: DEFAULT_WINDOW,
@@ -208,7 +220,7 @@ impl Connection {
             let stream = &mut self.streams[index];
             stream.is_readable_queued = false;
             // The owner often reads the body together with the head.
-            if stream.data.len() > 0 || stream.end.is_some() {
+            if !stream.data.is_empty() || stream.end.is_some() {
                 return Some(Event::Readable(id));
             }
         }
@@ -244,7 +256,7 @@ impl Connection {
     /// The trailers, possibly empty, once the end has arrived and all data is consumed. It returns them only
     /// once, and never for a message whose head had `is_end`.
     pub fn take_end(&mut self, stream: StreamId) -> Option<Fields> {
-        let index = self.find(stream).filter(|index| self.streams[*index].data.len() == 0)?;
+        let index = self.find(stream).filter(|index| self.streams[*index].data.is_empty())?;
         self.trailer_bytes -= self.streams[index].trailer_bytes();
         let trailers = self.streams[index].end.take();
         self.remove_if_finished(index);
@@ -254,7 +266,7 @@ impl Connection {
     /// Whether unconsumed data fills the window while a stream that has none waits for more.
     pub fn is_starving(&self) -> bool {
         self.buffered_bytes as i32 > self.window_size - STREAM_WINDOW
-            && self.streams.iter().any(|it| it.receiving != Phase::Ended && it.data.len() == 0)
+            && self.streams.iter().any(|it| it.receiving != Phase::Ended && it.data.is_empty())
     }
 
     /// Lets the peer of a starving connection send [`WIDENING_BYTES`] more, until most data is consumed.

@@ -60,6 +60,7 @@ use core::fmt;
 
 use http1::{RequestHead, ResponseHead};
 
+pub use buffer::Buffer;
 pub use connection::{Connection, WIDENING_BYTES};
 pub use stream::Width;
 

@@ -132,12 +132,56 @@ impl Connection {
         self.remove_if_finished(index);
     }
 
+    /// Sends the final head of a response, or its trailers: fields that are already `encoded` without the dynamic
+    /// table, and then the others. They must be short, because they are sent however much output waits.
+    pub fn send_block(&mut self, stream: StreamId, encoded: &[u8], others: &Fields, body: Body) {
+        let Some(index) = self.find(stream).filter(|it| self.streams[*it].sending != Phase::Ended)
+        else {
+            return;
+        };
+        self.write_block(stream, body, others, |block| {
+            block.extend_from_slice(encoded);
+            if !others.as_lines().is_empty() {
+                encode_fields(block, others, None);
+            }
+        });
+        self.allowance.earn();
+        self.streams[index].sending = phase_after_head(body);
+        self.remove_if_finished(index);
+    }
+
+    /// Sends a prefix and data of a response in one frame, if there is capacity for all. Returns whether it has.
+    pub fn send_whole<const N: usize>(
+        &mut self,
+        stream: StreamId,
+        prefix: [u8; N],
+        data: &[u8],
+    ) -> bool {
+        let bytes = N + data.len();
+        let Some(index) = self.find(stream).filter(|it| self.capacity(*it) >= bytes) else {
+            return false;
+        };
+        let output = self.output.tail(HEADER_BYTES + bytes);
+        output.extend_from_slice(&frame::encode_header(kind::DATA, 0, stream, bytes));
+        output.extend_from_slice(&prefix);
+        output.extend_from_slice(data);
+        self.count_sent(index, bytes);
+        true
+    }
+
+    /// Whether the output and the window of the connection have room for data.
+    #[inline]
+    pub fn has_shared_capacity(&self) -> bool {
+        self.send_window > 0 && self.output.len() < self.output_room
+    }
+
     /// How many bytes the next [`Connection::send_data`] takes. If it is 0 between the head and the end,
     /// [`Event::Writable`](super::Event::Writable) follows when that changes.
     pub fn send_capacity(&self, stream: StreamId) -> usize {
         let Some(index) = self.find(stream) else { return 0 };
         let capacity = self.capacity(index);
         self.streams[index].is_blocked.set(capacity == 0);
+        self.may_have_blocked.update(|before| before || capacity == 0);
         capacity
     }
 
@@ -177,15 +221,21 @@ impl Connection {
         }
         if bytes < data.len() {
             self.streams[index].is_blocked.set(true);
+            self.may_have_blocked.set(true);
         }
         if bytes > 0 {
             self.write(kind::DATA, 0, stream, &data[..bytes]);
-            self.streams[index].send_window -= bytes as i32;
-            self.send_window -= bytes as i32;
-            self.last_sender = stream;
-            self.allowance.earn();
+            self.count_sent(index, bytes);
         }
         bytes
+    }
+
+    #[inline(always)]
+    fn count_sent(&mut self, index: usize, bytes: usize) {
+        self.streams[index].send_window -= bytes as i32;
+        self.send_window -= bytes as i32;
+        self.last_sender = self.streams[index].id;
+        self.allowance.earn();
     }
 
     /// Ends a message after its data, with trailers unless they are empty. This needs no capacity.
@@ -251,9 +301,13 @@ impl Connection {
 
     /// Tells the blocked streams that shared capacity is back. They take turns at being first.
     pub(super) fn wake_senders(&mut self) {
+        if !self.may_have_blocked.take() {
+            return;
+        }
         let first = self.streams.partition_point(|stream| stream.id <= self.last_sender);
         for index in (first..self.streams.len()).chain(0..first) {
             if self.streams[index].is_blocked.get() {
+                self.may_have_blocked.set(true);
                 self.notify_writable(index);
             }
         }

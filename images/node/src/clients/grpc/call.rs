@@ -1,10 +1,10 @@
 //! A unary call: its message becomes the body of a request, and the response becomes a message or a status.
 
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt::Write;
 
+use grpc::{Code, PREFIX_BYTES};
 use http1::{Fields, RequestHead, ResponseHead};
 use http2::{Body, Connection, ErrorCode, StreamId};
 use net::http::{BodyPart, BodyRule, CONTENT_MAX_BYTES, PART_BYTES, Request, Response};
@@ -14,11 +14,8 @@ use crate::clients::ConnectionKey;
 use crate::clients::pages::Pages;
 use crate::web::{self, Gate, Transport};
 
-/// A message starts with a flag for compression, and its length.
-const PREFIX_BYTES: usize = 5;
 /// A part is handed out with this size, and may have the window of a stream on top.
 const PART_MIN_BYTES: usize = PART_BYTES / 2;
-const ERROR_MAX_BYTES: usize = 512;
 const ONE_MESSAGE: &str = "a call must have exactly one message";
 
 enum Phase {
@@ -76,11 +73,7 @@ impl Call {
         transport: Transport,
         pages: &mut Pages,
     ) {
-        let is_protobuf = matches!(
-            head.fields.get("content-type"),
-            Some(b"application/grpc" | b"application/grpc+proto")
-        );
-        (self.is_grpc, self.part.is_last) = (is_protobuf && head.method == "POST", is_end);
+        (self.is_grpc, self.part.is_last) = (grpc::is_grpc(head), is_end);
         if let Err(refusal) = self.route(head, transport, &pages.gate) {
             self.refuse(refusal, pages);
         }
@@ -179,7 +172,7 @@ impl Call {
                 return true;
             }
             connection.send_response(self.stream, &head, None, Body::Follows);
-            let [_, _, _, prefix @ ..] = (response.content.len() as u64).to_be_bytes();
+            let prefix = grpc::prefix(response.content.len() as u32);
             self.buffer =
                 [if self.is_grpc { &prefix[..] } else { &[] }, &response.content].concat();
             self.phase = Phase::Sending(0);
@@ -248,44 +241,7 @@ fn response_head(response: &Response, is_grpc: bool) -> ResponseHead {
     fields.add("content-type", b"application/grpc");
     fields.add("grpc-accept-encoding", b"identity,deflate,gzip");
     if response.status != 200 {
-        let mut message = String::new();
-        for &byte in response.content.trim_ascii().iter().take(ERROR_MAX_BYTES) {
-            match byte {
-                b' '..=b'~' if byte != b'%' => message.push(byte.into()),
-                _ => _ = write!(message, "%{byte:02X}"),
-            }
-        }
-        fields.add("grpc-status", (Status::of_http(response.status) as u8).to_string().as_bytes());
-        fields.add("grpc-message", message.as_bytes());
+        Code::of_http(response.status).add_fields(&response.content, &mut fields);
     }
     ResponseHead { status: 200, fields }
-}
-
-/// The status codes of gRPC.
-enum Status {
-    InvalidArgument = 3,
-    NotFound = 5,
-    PermissionDenied = 7,
-    ResourceExhausted = 8,
-    FailedPrecondition = 9,
-    Unimplemented = 12,
-    Internal = 13,
-    Unavailable = 14,
-    Unauthenticated = 16,
-}
-
-impl Status {
-    fn of_http(status: u16) -> Status {
-        match status {
-            400 => Status::InvalidArgument,
-            401 => Status::Unauthenticated,
-            403 => Status::PermissionDenied,
-            404 => Status::NotFound,
-            409 | 412 => Status::FailedPrecondition,
-            413 | 507 => Status::ResourceExhausted,
-            415 | 501 => Status::Unimplemented,
-            503 => Status::Unavailable,
-            _ => Status::Internal,
-        }
-    }
 }

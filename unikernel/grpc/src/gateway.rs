@@ -1,0 +1,87 @@
+//! The paths, responses and errors of the JSON gateway, as etcd has them.
+
+use alloc::format;
+
+use http1::RequestHead;
+
+use crate::call::End;
+use crate::status::Failure;
+use crate::{Connection, Method};
+
+pub const JSON: &str = "application/json";
+
+/// Some clients parse each chunk of a stream by itself, so the parts of a long message are joined up to this
+/// size.
+const JOINED_BYTES: usize = 256 * 1024;
+
+/// What follows the version in the path, if the request is for the gateway.
+pub fn path(head: &RequestHead) -> Option<&str> {
+    let (stage, path) = head.path().strip_prefix("/v3")?.split_once('/')?;
+    (head.method == "POST" && matches!(stage, "" | "beta" | "alpha")).then_some(path)
+}
+
+/// What stands before and after each message.
+fn wrapping(method: &Method) -> [&'static str; 2] {
+    if method.streams_responses { [r#"{"result":"#, "}\n"] } else { [""; 2] }
+}
+
+impl Connection {
+    /// Sends a message, or starts a long one.
+    #[inline(never)]
+    pub(crate) fn send_json(&mut self, index: usize, method: &Method, message: &[u8]) {
+        let call = &mut self.calls[index];
+        let (json, [before, after]) = (method.response.to_json(message), wrapping(method));
+        if !core::mem::replace(&mut call.has_sent_head, true) {
+            let is_all = call.long.is_none() && !method.streams_responses;
+            self.wire.send_head(call.stream, 200, JSON, is_all.then_some(json.len()));
+        }
+        let Some(long) = &mut call.long else {
+            return self.enqueue(index, &[before, &json, after].map(str::as_bytes));
+        };
+        long.held = [before, &json[..json.len() - 1], if json == "{}" { "" } else { "," }].concat();
+    }
+
+    /// Returns `None` if the part is not a list.
+    #[inline(never)]
+    pub(crate) fn send_json_part(&mut self, index: usize, part: &[u8]) -> Option<()> {
+        let call = &mut self.calls[index];
+        let (method, long) = (call.method?, call.long.as_mut()?);
+        let json = method.response.to_json(part);
+        let mut text = json[1..].strip_suffix("]}")?;
+        if core::mem::replace(&mut long.has_array, true) {
+            long.held.push(',');
+            text = text.split_once('[')?.1;
+        }
+        let joins = method.streams_responses && self.wire.is_chunked();
+        if joins && long.rest_bytes > 0 && long.held.len() + text.len() < JOINED_BYTES {
+            long.held.push_str(text);
+        } else {
+            let [end, after] =
+                if long.rest_bytes == 0 { ["]}", wrapping(method)[1]] } else { [""; 2] };
+            let held = core::mem::take(&mut long.held);
+            self.enqueue(index, &[&held, text, end, after].map(str::as_bytes));
+        }
+        Some(())
+    }
+
+    pub(crate) fn end_with_json_failure(&mut self, index: usize, Failure(code, text): &Failure) {
+        let call = &self.calls[index];
+        let (number, status) = (*code as u8, code.http_status());
+        let text = serde_json::to_string::<str>(text).unwrap_or_default();
+        let body = if call.streams_responses() {
+            let codes = format_args!(r#""grpc_code":{number},"http_code":{status}"#);
+            let reason = http1::reason(status);
+            format!(r#"{{"error":{{{codes},"message":{text},"http_status":"{reason}"}}}}"#)
+        } else {
+            format!(r#"{{"error":{text},"message":{text},"code":{number}}}"#)
+        };
+        if !call.has_sent_head {
+            self.end_with_page(index, status, JSON, body.as_bytes());
+        } else if call.streams_responses() && call.long.is_none() {
+            self.enqueue(index, &[body.as_bytes(), b"\n"]);
+            self.end(index, End::Complete);
+        } else {
+            self.end(index, End::Broken);
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Collects the messages of a request, within the memory that the calls of a connection share.
+
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use protobuf::{FromJson, Message};
+
+use crate::status::Failure;
+use crate::{CallId, Code, MESSAGE_MAX_BYTES, Method, PREFIX_BYTES};
+
+/// Messages up to this size have a pool of their own, so that they never wait for a large one.
+const SMALL_MAX_BYTES: usize = 16 * 1024;
+/// The sizes of the pools for small and for large messages.
+const POOL_BYTES: [usize; 2] = [16 * SMALL_MAX_BYTES, MESSAGE_MAX_BYTES];
+/// The size of a message is checked after so much JSON.
+const JSON_PIECE_BYTES: usize = 4 * 1024;
+
+const TOO_LARGE: Failure = Failure::new(Code::InvalidArgument, "etcdserver: request is too large");
+const INCOMPLETE: Failure = Failure::new(Code::InvalidArgument, "the request is incomplete");
+const MALFORMED: Failure = Failure::new(Code::Internal, "the request is not valid protobuf");
+const SURPLUS: Failure = Failure::new(Code::InvalidArgument, "this method takes only one message");
+const COMPRESSED: Failure =
+    Failure::new(Code::Unimplemented, "compressed messages are not supported");
+
+/// The memory for messages. A message reserves all that it can need, so those that have begun can end.
+#[derive(Default)]
+pub struct Pools {
+    used_bytes: [usize; 2],
+    /// The calls that wait, and for how many bytes.
+    waiting: [VecDeque<(CallId, usize)>; 2],
+}
+
+fn pool_of(bytes: usize) -> usize {
+    usize::from(bytes > SMALL_MAX_BYTES)
+}
+
+impl Pools {
+    fn has_room(&self, bytes: usize) -> bool {
+        self.used_bytes[pool_of(bytes)] + bytes <= POOL_BYTES[pool_of(bytes)]
+    }
+
+    /// Removes a call whose wait is over. The bytes go to its [`Inbox::set_reserved`].
+    #[inline]
+    pub fn admit(&mut self) -> Option<(CallId, usize)> {
+        let is_due =
+            |pool: &usize| self.waiting[*pool].front().is_some_and(|it| self.has_room(it.1));
+        let waiting = &mut self.waiting[(0..2).find(is_due)?];
+        if waiting.len() == 1 { core::mem::take(waiting).pop_front() } else { waiting.pop_front() }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let entries = self.waiting[0].capacity() + self.waiting[1].capacity();
+        self.used_bytes[0] + self.used_bytes[1] + entries * size_of::<(CallId, usize)>()
+    }
+}
+
+enum State {
+    /// No message has begun.
+    Between,
+    /// So many bytes of a prefix have arrived.
+    Prefix([u8; PREFIX_BYTES], usize),
+    /// The start of a message of this length.
+    Protobuf(Vec<u8>, usize),
+    Json(Box<FromJson>),
+    Complete(Vec<u8>),
+    /// No message follows. Further bytes are dropped.
+    Over,
+}
+
+/// The receiving half of a call.
+pub struct Inbox {
+    call: CallId,
+    state: State,
+    reserved_bytes: usize,
+    is_waiting: bool,
+    /// Whether the end of the request has been read.
+    pub has_ended: bool,
+}
+
+impl Inbox {
+    pub fn new(call: CallId, has_ended: bool) -> Inbox {
+        Inbox { call, state: State::Between, reserved_bytes: 0, is_waiting: false, has_ended }
+    }
+
+    /// Takes as much off the front of `data` as it can.
+    pub fn read(
+        &mut self,
+        data: &mut &[u8],
+        method: &Method,
+        is_grpc: bool,
+        pools: &mut Pools,
+    ) -> Result<(), Failure> {
+        while !self.is_waiting {
+            if !is_grpc && !matches!(self.state, State::Json(_)) {
+                *data = data.trim_ascii_start();
+            }
+            match &mut self.state {
+                State::Protobuf(message, length) if message.len() == *length => {
+                    if !method.request.accepts(Message(message), 0) {
+                        return Err(MALFORMED);
+                    }
+                    self.state = State::Complete(core::mem::take(message));
+                }
+                _ if data.is_empty() => break,
+                State::Between if is_grpc => match data.split_first_chunk() {
+                    Some((prefix, rest)) => {
+                        *data = rest;
+                        self.begin_protobuf(*prefix, pools)?;
+                    }
+                    None => self.state = State::Prefix([0; PREFIX_BYTES], 0),
+                },
+                State::Prefix(prefix, filled) => {
+                    prefix[*filled] = data[0];
+                    (*filled, *data) = (*filled + 1, &data[1..]);
+                    if let (prefix, PREFIX_BYTES) = (*prefix, *filled) {
+                        self.begin_protobuf(prefix, pools)?;
+                    }
+                }
+                State::Protobuf(message, length) => {
+                    let missing = *length - message.len();
+                    let (part, rest) = data.split_at(missing.min(data.len()));
+                    message.reserve_exact(missing);
+                    message.extend_from_slice(part);
+                    *data = rest;
+                }
+                State::Between | State::Json(_) => self.read_json(data, method, pools)?,
+                State::Complete(_) if method.streams_requests => break,
+                State::Complete(_) => return Err(SURPLUS),
+                State::Over => *data = &[],
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn begin_protobuf(
+        &mut self,
+        prefix: [u8; PREFIX_BYTES],
+        pools: &mut Pools,
+    ) -> Result<(), Failure> {
+        let [0, length @ ..] = prefix else { return Err(COMPRESSED) };
+        let length = u32::from_be_bytes(length) as usize;
+        if length > MESSAGE_MAX_BYTES {
+            return Err(TOO_LARGE);
+        }
+        self.state = State::Protobuf(Vec::new(), length);
+        self.reserve(length, pools);
+        Ok(())
+    }
+
+    /// JSON does not tell its size, so it counts as small until it turns out to be large.
+    #[inline(never)]
+    fn read_json(
+        &mut self,
+        data: &mut &[u8],
+        method: &Method,
+        pools: &mut Pools,
+    ) -> Result<(), Failure> {
+        let State::Json(json) = &mut self.state else {
+            self.state = State::Json(Box::new(FromJson::new(method.request)));
+            self.reserve(SMALL_MAX_BYTES, pools);
+            return Ok(());
+        };
+        let taken = json.read(&data[..data.len().min(JSON_PIECE_BYTES)]);
+        *data = &data[taken.map_err(|text| Failure(Code::InvalidArgument, Cow::Owned(text)))?..];
+        let bytes = json.message_bytes();
+        if bytes > MESSAGE_MAX_BYTES {
+            return Err(TOO_LARGE);
+        } else if let Some(message) = json.take() {
+            self.state = State::Complete(message);
+            self.set_reserved(bytes.min(self.reserved_bytes), pools);
+        } else if bytes > self.reserved_bytes {
+            self.reserve(MESSAGE_MAX_BYTES, pools);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn reserve(&mut self, bytes: usize, pools: &mut Pools) {
+        if pools.has_room(bytes) && pools.waiting[pool_of(bytes)].is_empty() {
+            return self.set_reserved(bytes, pools);
+        }
+        pools.waiting[pool_of(bytes)].push_back((self.call, bytes));
+        self.is_waiting = true;
+    }
+
+    #[inline]
+    pub fn set_reserved(&mut self, bytes: usize, pools: &mut Pools) {
+        pools.used_bytes[pool_of(self.reserved_bytes)] -= self.reserved_bytes;
+        pools.used_bytes[pool_of(bytes)] += bytes;
+        (self.reserved_bytes, self.is_waiting) = (bytes, false);
+    }
+
+    /// Handles the end of the request, after all its bytes.
+    pub fn read_end(&mut self, method: &Method, is_grpc: bool) -> Result<(), Failure> {
+        match self.state {
+            State::Complete(_) | State::Over => {}
+            _ if self.is_waiting => {}
+            State::Between if method.streams_requests => self.state = State::Over,
+            // The gateway takes an empty body for an empty object.
+            State::Between if !is_grpc => self.state = State::Complete(Vec::new()),
+            _ => return Err(INCOMPLETE),
+        }
+        Ok(())
+    }
+
+    /// A single message waits for the end, so that a request that is refused has had no effect.
+    pub fn has_message(&self, method: &Method) -> bool {
+        matches!(self.state, State::Complete(_)) && (self.has_ended || method.streams_requests)
+    }
+
+    pub fn take(&mut self, method: &Method, pools: &mut Pools) -> Option<Vec<u8>> {
+        let (true, State::Complete(message)) = (self.has_message(method), &mut self.state) else {
+            return None;
+        };
+        let message = core::mem::take(message);
+        self.state = if method.streams_requests { State::Between } else { State::Over };
+        self.set_reserved(0, pools);
+        Some(message)
+    }
+
+    pub fn is_over(&self) -> bool {
+        matches!(self.state, State::Over)
+    }
+
+    /// Drops what has arrived and what will.
+    #[inline]
+    pub fn close(&mut self, pools: &mut Pools) {
+        if self.is_over() {
+            return;
+        }
+        if self.is_waiting {
+            pools.waiting.iter_mut().for_each(|pool| pool.retain(|it| it.0 != self.call));
+        }
+        self.state = State::Over;
+        self.set_reserved(0, pools);
+    }
+}
