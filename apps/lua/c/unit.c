@@ -29,6 +29,19 @@
 #define lua_number2int(out, number) ((out) = to_int(number))
 #undef lua_number2integer
 #define lua_number2integer(out, number) ((out) = to_long(number))
+// With subnormal numbers, processors take over a hundred cycles for these. Sums are too common for a flat rate.
+#define is_subnormal(x) ((union { double number; unsigned long bits; }){x}.bits * 2 - 1 < 1UL << 53)
+#define checked_sum(a, b, sum) (is_subnormal(a) || is_subnormal(b) || is_subnormal(sum) ? charge(10) : (void)0, sum)
+#undef luai_numadd
+#define luai_numadd(a, b) checked_sum(a, b, (a) + (b))
+#undef luai_numsub
+#define luai_numsub(a, b) checked_sum(a, b, (a) - (b))
+#undef luai_nummul
+#define luai_nummul(a, b) (charge(10), (a) * (b))
+#undef luai_numdiv
+#define luai_numdiv(a, b) (charge(10), (a) / (b))
+#undef luai_nummod
+#define luai_nummod(a, b) (charge(16), (a) - floor((a) / (b)) * (b))
 
 // These bound the C stack. They count levels, because the size of a frame depends on the compiler.
 enum { CALL_DEPTH_MAX = 32, SYNTAX_DEPTH_MAX = 80, LIBRARY_DEPTH_MAX = 100, REPLY_DEPTH_MAX = 32 };

@@ -68,13 +68,30 @@ struct Job {
     exchange: *mut c_void,
 }
 
-// The panic of a host unwinds through C, so that tests can report it. C keeps the current job in a variable
-// for each thread; in the image that is a plain static, because a node has one thread.
-unsafe extern "C-unwind" {
-    fn script_prepare(job: &mut Job) -> Status;
-    fn script_compile(job: &mut Job) -> Status;
-    fn script_evaluate(job: &mut Job) -> Status;
+/// The calls that are on the stack while the host executes a command.
+macro_rules! calls {
+    ($abi:literal) => {
+        // C keeps the current job in a variable for each thread. In the image that is a plain static,
+        // because a node has one thread.
+        unsafe extern $abi {
+            fn script_prepare(job: &mut Job) -> Status;
+            fn script_compile(job: &mut Job) -> Status;
+            fn script_evaluate(job: &mut Job) -> Status;
+        }
+
+        // SAFETY: the name is unique.
+        #[unsafe(no_mangle)]
+        extern $abi fn script_call(exchange: &mut Exchange<'_>) -> i64 {
+            exchange.call().map_or(-1, i64::from)
+        }
+    };
 }
+
+// The panic of a host unwinds through C, so that the simulator can report it. The image cannot link that.
+#[cfg(panic = "unwind")]
+calls!("C-unwind");
+#[cfg(not(panic = "unwind"))]
+calls!("C");
 
 pub(crate) enum Task {
     Compile,
@@ -156,12 +173,6 @@ unsafe extern "C" fn script_word(
 ) -> bool {
     // SAFETY: C passes a string with its length.
     exchange.add_word(unsafe { slice::from_raw_parts(data, size) }).is_some()
-}
-
-// SAFETY: the name is unique.
-#[unsafe(no_mangle)]
-extern "C-unwind" fn script_call(exchange: &mut Exchange<'_>) -> i64 {
-    exchange.call().map_or(-1, i64::from)
 }
 
 // SAFETY: the name is unique. C copies the item's text before it uses the exchange again.

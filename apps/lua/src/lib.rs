@@ -17,14 +17,14 @@ use sessions::Reply;
 use bridge::{Arena, Status, Task};
 use exchange::Exchange;
 
-/// The most steps that a run may take. An instruction of Lua takes one to five.
-pub const STEPS_MAX: u32 = 400_000;
+/// The most steps that a run may take. A simple instruction of Lua takes one.
+pub const STEPS_MAX: u32 = 250_000;
 /// The memory of a run. No garbage is collected, so this limits all that the script allocates.
 pub const MEMORY_MAX_BYTES: usize = 768 * 1024;
 /// The size of each command that a script calls, and of its own reply. Each part counts 64 bytes more.
 pub const MESSAGE_MAX_BYTES: usize = 256 * 1024;
 /// The length of a script.
-pub const SOURCE_MAX_BYTES: usize = 32 * 1024;
+pub const SOURCE_MAX_BYTES: usize = 16 * 1024;
 
 /// A limit has ended a script. The text is a whole Redis error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ impl Exceeded {
     pub const DEPTH: Exceeded =
         Exceeded("ERR the reply of the script has more than 32 levels; nothing was changed");
     /// See [`SOURCE_MAX_BYTES`].
-    pub const SOURCE: Exceeded = Exceeded("ERR the script is longer than 32 KiB");
+    pub const SOURCE: Exceeded = Exceeded("ERR the script is longer than 16 KiB");
 }
 
 /// Executes the commands of a script.
@@ -73,7 +73,7 @@ pub fn is_read_only(source: &[u8]) -> bool {
     header::parse(source).is_ok_and(|script| script.is_read_only)
 }
 
-/// Runs scripts. From its first use on, it keeps [`MEMORY_MAX_BYTES`] and about 24 KiB more.
+/// Runs scripts. From its first use on, it keeps [`MEMORY_MAX_BYTES`] and about 28 KiB more.
 #[derive(Default)]
 pub struct Engine {
     arena: Option<Arena>,

@@ -23,7 +23,7 @@ fn steps_and_outcomes_are_fixed() {
     let digest = hex::encode(lua::digest(all.as_bytes()));
     assert_eq!(
         (steps, &digest[..]),
-        ([1132, 2694, 4331, 2513], "ba1d0c1086110f508d0b4a55d4ede058852c74c4")
+        ([1132, 2694, 4331, 2513], "17b990e75c491c847e671188490a605a7118058c")
     );
 }
 

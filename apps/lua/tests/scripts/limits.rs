@@ -87,7 +87,7 @@ fn the_source_is_limited() {
     assert_eq!(check(&format!("{longest} ")), Err(Reply::error(Exceeded::SOURCE.0)));
     assert_eq!(run(&longest.repeat(100)), Err(Exceeded::SOURCE));
     assert_eq!(check("return (").err(), run("return (").ok());
-    let quadratic = format!("return {} 1", "a or ".repeat(5000));
+    let quadratic = format!("return {} 1", "a or ".repeat(3000));
     assert_eq!(check(&quadratic), Err(Reply::error(Exceeded::STEPS.0)));
 }
 
@@ -138,4 +138,10 @@ fn extreme_arguments_are_harmless() {
     assert!(fails_with("error({})", "ERR unknown error"));
     assert!(fails_with("redis.setresp(3)", "must be 2"));
     assert_eq!(run("return bit.tohex(255, -2^31)"), Ok(Reply::text("000000FF")));
+}
+
+#[test]
+#[should_panic = "a bug of the host"]
+fn a_panic_of_the_host_reaches_the_caller() {
+    let _ = run("pcall(redis.call, 'panic')");
 }

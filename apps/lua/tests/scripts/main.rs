@@ -18,6 +18,7 @@ impl Host for Echo {
     fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
         match &words[0][..] {
             b"refused" => Err(Exceeded("ERR refused")),
+            b"panic" => panic!("a bug of the host"),
             b"costly" => Ok((Reply::Ok, u32::MAX)),
             b"large" => Ok((Reply::Bulk(vec![0; 1 << 20].into()), 0)),
             b"long" => Ok((Reply::Array(vec![Reply::Nil; 100_000]), 0)),
