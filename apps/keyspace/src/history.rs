@@ -187,6 +187,8 @@ impl Keyspace {
     pub fn seal(&mut self, capacity: usize) {
         self.history.revisions = self.revisions();
         let added = self.history.seal(&mut self.cells);
+        // An entry may have written keys after it has flushed the others.
+        self.history.drop_through(&self.cells, self.history.revisions.dropped);
         let cells_max = (capacity / HISTORY_SHARE).min(capacity.saturating_sub(self.data_cells));
         let changes_max = (capacity / CELLS_PER_CHANGE).min(CHANGES_MAX);
         let changes_max = if self.is_ordered() { changes_max } else { 0 };
@@ -208,7 +210,7 @@ impl Keyspace {
     pub fn forget_history(&mut self, revision: LogIndex) {
         self.history.seal(&mut self.cells);
         self.history.drop_through(&self.cells, revision.0);
-        (self.history.revisions.current, self.history.freed) = (revision.0, revision.0);
+        (self.history.revisions.current, self.history.freed) = (revision.0.max(1), revision.0);
     }
 
     /// The number of changes in the history.
@@ -238,7 +240,7 @@ impl Keyspace {
     }
 
     /// The changes after a revision that is [in memory](Self::oldest_in_memory), between two entries.
-    pub fn changes_after(&self, revision: u64) -> impl Iterator<Item = Change> + '_ {
+    pub fn changes_after(&self, revision: u64) -> impl ExactSizeIterator<Item = Change> + '_ {
         let history = &self.history;
         let (mut low, mut high, mut stride) = (history.start(), history.sealed, 1);
         // Most readers are near the end.
@@ -261,7 +263,7 @@ impl Keyspace {
 
     fn is_first_change_needed(&self) -> bool {
         let History { first, flushed, kept, held, .. } = self.history;
-        let can_afford = self.cells.available() >= ENTRY_CELLS_MAX
+        let can_afford = self.cells.available() >= ENTRY_CELLS_MAX * 3 / 2
             && !self.cells.owes()
             && kept - first <= HELD_MAX;
         let is_read =

@@ -37,6 +37,10 @@ impl History {
         History { since, ..History::default() }
     }
 
+    pub(super) fn has_removals(&self) -> bool {
+        self.flushed.0 > 0 || !self.removed.is_empty()
+    }
+
     fn note_removal(&mut self, tag: u32, index: u64) {
         self.removed.resize(GROUPS, 0);
         self.removed[tag as usize % GROUPS] = index;

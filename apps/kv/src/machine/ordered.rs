@@ -1,6 +1,7 @@
 //! The store as an ordered key space with revisions and leases, for state machines that
 //! [execute](super::Decision::Execute) their commands on it. Redis clients are told of these writes too.
 
+use base::LogIndex;
 use keyspace::{CellId, Keyspace, Kind, Part, Properties};
 
 use super::KvMachine;
@@ -22,7 +23,10 @@ impl KvMachine {
         let needed = self.keyspace.data_cells() + self.keyspace.unordered();
         let fits = needed <= Keyspace::beside_history(self.capacity());
         if fits {
-            self.keyspace.order_more(self.history.since, self.applied);
+            // A store that has never had a key lacks no history, and starts at revision 1 like a new etcd.
+            let is_new = self.is_empty() && !self.history.has_removals();
+            let revision = if is_new { LogIndex(0) } else { self.applied };
+            self.keyspace.order_more(self.history.since, revision);
         }
         fits
     }
