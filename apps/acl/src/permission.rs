@@ -8,7 +8,7 @@ pub struct Categories(u64);
 
 record!(Categories(bits));
 
-/// The place of a name is its bit, which is stored. Those from `set` to `scripting` have no commands here.
+/// The place of a name is its bit, which is stored. Some categories of Redis have no commands here.
 #[rustfmt::skip]
 const NAMES: [&str; 36] = [
     "all", "keyspace", "read", "write", "string", "bitmap", "pubsub", "admin", "fast", "slow",

@@ -18,6 +18,7 @@
 
 extern crate alloc;
 
+mod collections;
 pub mod command;
 mod connection;
 mod glob;

@@ -14,6 +14,7 @@ use super::{
     Decimal, ExpireCondition, Expiry, Notifications, Set, SetAnswer, SetCondition, Transaction,
     Transfer, Write,
 };
+use crate::machine::TYPES_VERSION;
 
 const SET: u8 = 1;
 const GET_DEL: u8 = 2;
@@ -38,6 +39,8 @@ const NOTIFY: u8 = 19;
 /// Once the policy has changed, this and a [`Grant`] precede each write.
 const GRANTED: u8 = 20;
 const GRANT_BYTES: usize = 9;
+/// Since [`TYPES_VERSION`]: the words of a command.
+const CALL: u8 = 21;
 
 impl Write {
     /// Whether an encoded write can only reduce memory usage: it deletes keys, or sets a deadline for that.
@@ -71,6 +74,7 @@ impl Write {
     /// [`Settings`](crate::machine::Settings)). Members of an earlier version cannot decode it.
     pub fn needs_version(&self) -> u32 {
         let is_old = match self {
+            Write::Collection(_) => return TYPES_VERSION,
             Write::Set(set) => {
                 matches!(
                     set.condition,
@@ -118,6 +122,7 @@ impl Write {
                 10 + longest(key)
             }
             Write::Flush => 1,
+            Write::Collection(call) => 1 + Transaction::length_of(&call.words),
             Write::Notify(_) => 3,
             Write::Transaction(transaction) => 1 + transaction.encoded_length(),
             Write::DelIf { key, condition } => 1 + longest(key) + condition_length(condition),
@@ -174,6 +179,10 @@ impl Write {
             }
             Write::Flush => {
                 writer.u8(FLUSH);
+            }
+            Write::Collection(call) => {
+                writer.u8(CALL);
+                Transaction::add_command(bytes, &call.words);
             }
             Write::Notify(classes) => {
                 writer.u8(NOTIFY).u16(classes.0);
@@ -244,6 +253,7 @@ impl Write {
             },
             PERSIST => Write::Persist(key(&mut reader, bytes)?),
             FLUSH => Write::Flush,
+            CALL => super::call::decode(&mut reader, bytes)?,
             NOTIFY => Write::Notify(Notifications(reader.u16()?)),
             TRANSACTION => Write::Transaction(Transaction::decode(&mut reader, bytes)?),
             tag => decode_new(tag, &mut reader, bytes)?,

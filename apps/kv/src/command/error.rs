@@ -85,6 +85,8 @@ pub enum CommandError {
     ConfigReadOnly,
     /// `notify-keyspace-events` with an unknown letter.
     EventClass,
+    /// The key has another type than the command is for.
+    WrongType,
     /// Another invalid argument, with the whole message.
     Other(&'static str),
     /// A key is longer than [`limits::KEY_MAX_BYTES`].
@@ -131,6 +133,7 @@ impl CommandError {
                 echo("ERR invalid expire time in '", command.as_bytes(), "' command")
             }
             CommandError::Other(text) => Reply::error(text),
+            CommandError::WrongType => WRONG_TYPE,
             CommandError::Syntax => Reply::error("ERR syntax error"),
             CommandError::NotInteger => NOT_INTEGER,
             CommandError::DecrementOverflow => Reply::error("ERR decrement would overflow"),
@@ -196,6 +199,8 @@ impl CommandError {
     }
 }
 
+pub(crate) const WRONG_TYPE: Reply =
+    Reply::error("WRONGTYPE Operation against a key holding the wrong kind of value");
 /// The error of `INCRBY key abc`, and of `INCR` if the value is a text.
 pub(crate) const NOT_INTEGER: Reply = Reply::error("ERR value is not an integer or out of range");
 /// The error of `SETRANGE` and `APPEND` if the value would be too long.
@@ -208,18 +213,16 @@ impl From<DecimalError> for CommandError {
     }
 }
 
-/// Commands of Redis 7.0 for other types than strings, and scripts.
-const OTHER_TYPES: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin eval eval_ro \
-    evalsha evalsha_ro fcall fcall_ro function geoadd geodist geohash geopos georadius georadius_ro \
-    georadiusbymember georadiusbymember_ro geosearch geosearchstore hdel hexists hget hgetall hincrby \
-    hincrbyfloat hkeys hlen hmget hmset hrandfield hscan hset hsetnx hstrlen hvals lindex linsert llen \
-    lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim pfadd pfcount pfmerge rpop rpoplpush rpush \
-    rpushx sadd scard script sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember \
-    smove spop srandmember srem sscan sunion sunionstore xack xadd xautoclaim xclaim xdel xgroup xinfo \
-    xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff zdiffstore \
-    zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember zrange \
-    zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
-    zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore";
+/// Commands of Redis 7.0 for data types and functions that the store lacks.
+const OTHER_TYPES: &str = "\
+    blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin fcall fcall_ro function geoadd \
+    geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
+    geosearchstore hrandfield linsert llen lmove lmpop lpop lpos lpushx lrange lrem lset pfadd \
+    pfcount pfmerge rpop rpoplpush rpush rpushx sadd scard sdiff sdiffstore sinter sintercard \
+    sinterstore sismember smembers smismember smove spop srandmember srem sscan sunion sunionstore \
+    xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange \
+    xsetid xtrim zdiff zdiffstore zinter zintercard zinterstore zlexcount zmpop zrandmember \
+    zrangestore zremrangebylex zunion zunionstore";
 
 fn too_long(what: &str, length_max: usize) -> Reply {
     Reply::Error(Bytes::from(format!("ERR a {what} may have at most {length_max} bytes")))
@@ -237,7 +240,7 @@ fn unknown(name: &[u8], arguments: &[Bytes]) -> Reply {
         .split(|byte| *byte == b' ')
         .any(|other| name.eq_ignore_ascii_case(other))
     {
-        let why = "': only strings are supported; lists, hashes, sets and scripts are out of scope";
+        let why = "': it is out of scope; COMMAND LIST shows what is supported";
         return echo("ERR unknown command '", name, why);
     }
     let mut listed = Vec::new();

@@ -4,6 +4,7 @@
 //! once its state is recent enough. A [`Local`] command concerns the connection or the node and accesses no
 //! data. A [`ServiceCommand`] is passed to another service of the node.
 
+mod call;
 mod codec;
 mod decimal;
 mod error;
@@ -26,13 +27,15 @@ use bytes::Bytes;
 
 use crate::resp::Protocol;
 
+pub use call::Call;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
-pub(crate) use error::{NOT_INTEGER, STRING_TOO_LONG};
+pub(crate) use error::{NOT_INTEGER, STRING_TOO_LONG, WRONG_TYPE};
 pub use local::{ClientFilter, Credentials, Replying};
 pub use notifications::Notifications;
 pub use object::ObjectField;
-pub(crate) use parse::{fits, lower};
+pub(crate) use options::scan as scan_options;
+pub(crate) use parse::{fits, integer, lower};
 pub use range::{BitRange, Range};
 pub use table::{Keys, OtherTables, Spec, TABLE, find, permission_of};
 pub use transaction::Transaction;
@@ -160,6 +163,8 @@ pub enum Write {
         /// The number to add.
         delta: Decimal,
     },
+    /// A command that changes a hash, a sorted set or a list.
+    Collection(Call),
 }
 
 /// A command that gives a key the value and the deadline of another one.
@@ -298,6 +303,10 @@ pub enum Read {
     BitPos(BitPos),
     /// `LCS`.
     Lcs(Lcs),
+    /// A command that reads a hash, a sorted set or a list.
+    Collection(Call),
+    /// Like `GET`, but it also returns the encoding of a collection.
+    Value(Bytes),
     /// See [`versions::wait`](crate::service::versions::wait).
     Changed(Bytes, LogIndex),
     /// Becomes a [`Local::Subscribe`] once the node has caught up.
@@ -350,8 +359,8 @@ pub struct Scan {
     pub pattern: Option<Bytes>,
     /// The number of keys to visit, at least one.
     pub count: usize,
-    /// Whether strings are requested. With any other `TYPE`, no key matches.
-    pub strings: bool,
+    /// The `TYPE` of the keys, if one is asked for. `Some(None)` is a type that no key has.
+    pub kind: Option<Option<keyspace::Kind>>,
 }
 
 /// A change of a client's subscriptions.

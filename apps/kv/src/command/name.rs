@@ -157,6 +157,8 @@ pub enum Name {
     Wait,
     /// `WATCH`.
     Watch,
+    /// A command for a hash, a sorted set or a list.
+    Collection,
     /// A command of another service.
     Service,
 }

@@ -4,7 +4,7 @@ use acl::{Access, Categories, Denied, Permission, Rights};
 use bytes::Bytes;
 
 use super::{
-    Command, Local, ObjectField, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write,
+    Call, Command, Local, ObjectField, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write,
 };
 
 /// The permission for a row of the table, with the categories that Redis gives it.
@@ -14,6 +14,7 @@ pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> P
     }
     let kind = match Categories::named(group) {
         Some(kind) => kind,
+        None if has(&["sorted-set"], group) => Categories::of(&["sortedset"]),
         None if has(&["transactions"], group) => Categories::of(&["transaction"]),
         None if has(&["command", "select", "wait"], name) => Categories::of(&["connection"]),
         None if has(&["config", "info", "time"], name) => Categories::ALL,
@@ -109,6 +110,8 @@ impl Write {
                 rights.allow_key(from, Access::Read) && writes(to)
             }
             Write::Transfer { from, to, .. } => changes(from) && writes(to),
+            Write::Collection(call) if reveals_content(call) => changes(call.key()),
+            Write::Collection(call) => writes(call.key()),
             Write::Flush => rights.allow_all_keys(Access::Write),
             Write::Notify(_) => true,
             // Its commands are checked one by one.
@@ -117,11 +120,23 @@ impl Write {
     }
 }
 
+/// Whether the reply to a write has values or scores.
+fn reveals_content(call: &Call) -> bool {
+    match call.name() {
+        "zadd" => {
+            let is_option = |word: &&Bytes| word.iter().all(u8::is_ascii_alphabetic);
+            call.words[2..].iter().take_while(is_option).any(|it| it.eq_ignore_ascii_case(b"incr"))
+        }
+        name => has(&["hincrby", "hincrbyfloat", "zincrby", "zpopmax", "zpopmin"], name),
+    }
+}
+
 impl Read {
     fn is_within(&self, rights: &Rights, is_in_transaction: bool) -> bool {
         let reads = |key: &Bytes| rights.allow_key(key, Access::Read);
         match self {
             Read::Get(key)
+            | Read::Value(key)
             | Read::StrLen(key)
             | Read::Ttl(key)
             | Read::PTtl(key)
@@ -133,6 +148,7 @@ impl Read {
             | Read::GetBit(key, _)
             | Read::BitCount(key, _)
             | Read::Changed(key, _) => reads(key),
+            Read::Collection(call) => reads(call.key()),
             Read::BitPos(sought) => reads(&sought.key),
             Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => keys.iter().all(reads),
             Read::Lcs(lcs) => lcs.keys.iter().all(reads),

@@ -234,10 +234,10 @@ fn expire_condition(options: &[Bytes]) -> Result<ExpireCondition, CommandError> 
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`, options in any order.
-pub(super) fn scan(args: &[Bytes]) -> Result<Read, CommandError> {
+pub(crate) fn scan(args: &[Bytes]) -> Result<Scan, CommandError> {
     // Redis parses the cursor with strtoul, which accepts a sign. No client sends one.
     let cursor = parse_u64(&args[0]).ok_or(CommandError::Cursor)?;
-    let mut scan = Scan { cursor, pattern: None, count: 10, strings: true };
+    let mut scan = Scan { cursor, pattern: None, count: 10, kind: None };
     let (options, []) = args[1..].as_chunks::<2>() else {
         return Err(CommandError::Syntax);
     };
@@ -249,11 +249,11 @@ pub(super) fn scan(args: &[Bytes]) -> Result<Read, CommandError> {
                 let count = usize::try_from(count).ok().filter(|&count| count > 0);
                 scan.count = count.ok_or(CommandError::Syntax)?.min(limits::KV_SCAN_COUNT_MAX);
             }
-            b"TYPE" => scan.strings = argument.eq_ignore_ascii_case(b"string"),
+            b"TYPE" => scan.kind = Some(crate::collections::kind_named(argument)),
             _ => return Err(CommandError::Syntax),
         }
     }
-    Ok(Read::Scan(scan))
+    Ok(scan)
 }
 
 /// `FLUSHALL [ASYNC | SYNC]`. Both modes are the same here: one log entry.

@@ -10,7 +10,7 @@ use super::table::{self, OtherTables, Spec};
 use super::{
     Command, CommandError, Local, Message, Read, ServiceCommand, Subscription, Transfer, Write,
 };
-use super::{local, object, options, strings};
+use super::{call, local, object, options, strings};
 
 use crate::resp::parse_i64;
 
@@ -67,6 +67,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::BitCount => strings::bit_count(args)?.into(),
         Name::BitPos => strings::bit_pos(args)?.into(),
         Name::Client => local::client(&args[0], &args[1..])?.into(),
+        Name::Collection => call::collection(spec, args)?,
         Name::Command => local::command(args)?.into(),
         Name::Config => local::config(&args[0], &args[1..])?,
         Name::Copy => options::copy(args)?.into(),
@@ -126,7 +127,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Rename => transfer(args, Transfer::Rename)?.into(),
         Name::RenameNx => transfer(args, Transfer::RenameNx)?.into(),
         Name::Reset => Local::Reset.into(),
-        Name::Scan => options::scan(args)?.into(),
+        Name::Scan => Read::Scan(options::scan(args)?).into(),
         Name::Select => local::select(&args[0])?.into(),
         Name::Set => options::set(args)?.into(),
         Name::SetBit => strings::set_bit(args)?.into(),
@@ -169,7 +170,7 @@ pub(super) fn value(word: &Bytes) -> Result<Bytes, CommandError> {
 }
 
 #[inline(never)]
-pub(super) fn integer(word: &Bytes) -> Result<i64, CommandError> {
+pub(crate) fn integer(word: &Bytes) -> Result<i64, CommandError> {
     parse_i64(word).ok_or(CommandError::NotInteger)
 }
 

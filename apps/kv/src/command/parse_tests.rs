@@ -75,14 +75,12 @@ fn errors_are_those_of_redis() {
 fn what_is_not_supported_is_named() {
     for (line, text) in [
         (
-            "LPUSH a b",
-            "ERR unknown command 'LPUSH': only strings are supported; lists, hashes, \
-             sets and scripts are out of scope",
+            "BLPOP a b",
+            "ERR unknown command 'BLPOP': it is out of scope; COMMAND LIST shows what is supported",
         ),
         (
             "zunionstore",
-            "ERR unknown command 'zunionstore': only strings are supported; lists, hashes, \
-             sets and scripts are out of scope",
+            "ERR unknown command 'zunionstore': it is out of scope; COMMAND LIST shows what is supported",
         ),
         ("delex a ifdeq b", "ERR digests are not supported: compare the value with IFEQ or IFNE"),
         ("set a b ifdne c", "ERR digests are not supported: compare the value with IFEQ or IFNE"),
@@ -110,7 +108,10 @@ fn options_in_any_order_and_case() {
     let Ok(Command::Read(Read::Scan(scan))) = parse("scan 9 count 5000 type hash match a*") else {
         panic!("the line is a SCAN");
     };
-    assert_eq!((scan.cursor, scan.count, scan.strings), (9, limits::KV_SCAN_COUNT_MAX, false));
+    assert_eq!(
+        (scan.cursor, scan.count, scan.kind),
+        (9, limits::KV_SCAN_COUNT_MAX, Some(Some(keyspace::Kind::Hash)))
+    );
 }
 
 #[test]

@@ -119,6 +119,9 @@ impl Write {
             | Write::GetEx { key, .. }
             | Write::Persist(key) => note(key, key, &|length| length),
             Write::Transfer { from, to, .. } => note(to, from, &|length| length),
+            Write::Collection(call) => {
+                note(call.key(), call.key(), &|length| call.length_after(length))
+            }
             Write::GetDel(_)
             | Write::Del(_)
             | Write::DelIf { .. }

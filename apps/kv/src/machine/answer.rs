@@ -152,10 +152,10 @@ impl KvMachine {
             self.read_from(item, field, 0).for_each(|piece| bytes.extend_from_slice(piece));
             Reply::Bulk(bytes.into())
         };
-        let reply = match &answer {
-            Answer::Reply(reply) => reply.clone(),
-            Answer::Value(value) => copy(value, Field::Value),
-            Answer::List(list) => {
+        let reply = match answer {
+            Answer::Reply(reply) => return reply,
+            Answer::Value(ref value) => copy(value, Field::Value),
+            Answer::List(ref list) => {
                 let item = |item: &Option<Pinned>| {
                     item.as_ref().map_or(Reply::Nil, |item| copy(item, list.field))
                 };

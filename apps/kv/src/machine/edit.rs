@@ -77,7 +77,8 @@ impl KvMachine {
                 return OUT_OF_MEMORY;
             }
             // For Redis, the key is new even if it replaces another one.
-            self.put(to, &[Part::ValueOf(item)], self.deadline_of(Some(item)), Event::New);
+            let (kind, deadline_ms) = (self.kind(item), self.deadline_of(Some(item)));
+            self.put_kind(kind, to, &[Part::ValueOf(item)], deadline_ms, Event::New);
             if removes {
                 self.remove(item, Event::RenameFrom);
             }

@@ -17,6 +17,19 @@ pub enum Event {
     Append,
     IncrBy,
     IncrByFloat,
+    HSet,
+    HIncrBy,
+    HIncrByFloat,
+    HDel,
+    ZAdd,
+    ZIncr,
+    ZRem,
+    ZRemRangeByRank,
+    ZRemRangeByScore,
+    ZPopMin,
+    ZPopMax,
+    LPush,
+    LTrim,
     RenameFrom,
     RenameTo,
     CopyTo,
@@ -35,6 +48,19 @@ pub const EVENTS: [(u8, &str); Event::Del as usize + 1] = [
     (b'$', "append"),
     (b'$', "incrby"),
     (b'$', "incrbyfloat"),
+    (b'h', "hset"),
+    (b'h', "hincrby"),
+    (b'h', "hincrbyfloat"),
+    (b'h', "hdel"),
+    (b'z', "zadd"),
+    (b'z', "zincr"),
+    (b'z', "zrem"),
+    (b'z', "zremrangebyrank"),
+    (b'z', "zremrangebyscore"),
+    (b'z', "zpopmin"),
+    (b'z', "zpopmax"),
+    (b'l', "lpush"),
+    (b'l', "ltrim"),
     (b'g', "rename_from"),
     (b'g', "rename_to"),
     (b'g', "copy_to"),
@@ -49,7 +75,7 @@ pub struct Events {
     /// The keys, concatenated.
     keys: Vec<u8>,
     /// For each key its length, and a bit for each of its events.
-    marks: Vec<(u16, u16)>,
+    marks: Vec<(u16, u32)>,
     /// Whether all keys were removed.
     pub is_flushed: bool,
     /// What a transaction has published, each with the position of its command.
@@ -71,7 +97,7 @@ impl Events {
     }
 
     /// The keys in the order of their changes, each with a bit for each [`Event`].
-    pub fn keys(&self) -> impl Iterator<Item = (&[u8], u16)> {
+    pub fn keys(&self) -> impl Iterator<Item = (&[u8], u32)> {
         let mut rest = &self.keys[..];
         self.marks.iter().filter_map(move |(length, bits)| {
             Some((rest.split_off(..usize::from(*length))?, *bits))

@@ -69,6 +69,9 @@ fn matches(one: &[u8], other: &[u8]) -> Vec<Match> {
 impl KvMachine {
     pub(super) fn common_subsequence(&self, lcs: &Lcs) -> Reply {
         let items = lcs.keys.each_ref().map(|key| self.visible(key));
+        if items.iter().any(|item| self.is_collection(*item)) {
+            return Reply::error("ERR The specified keys must contain string values");
+        }
         let lengths = items.map(|item| item.map_or(0, |item| self.length(item)));
         if (lengths[0] + 1) * (lengths[1] + 1) > STEPS_MAX {
             return TOO_LONG;

@@ -23,6 +23,7 @@ mod edit;
 mod events;
 mod export;
 mod history;
+mod kinds;
 mod lcs;
 mod lending;
 mod ordered;
@@ -50,13 +51,12 @@ use crate::command::Write;
 use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
 pub use capacity::{TYPES_VERSION, VERSION, supported_settings};
-use events::Event;
-pub(crate) use events::{EVENTS, Events};
+pub(crate) use events::{EVENTS, Event, Events};
 use history::History;
 pub use restore::{Restore, RestoreError};
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
-pub(crate) use write::{OUT_OF_MEMORY, REVOKED};
+pub(crate) use write::{NEEDS_UPGRADE, OUT_OF_MEMORY, REVOKED};
 
 /// Memory for applying one entry, in bytes. It is needed in addition to the memory for data.
 pub const RESERVE_BYTES: usize = ENTRY_CELLS_MAX * CELL_BYTES;

@@ -11,7 +11,8 @@ use keyspace::{CellId, NEVER, position_of};
 
 use super::KvMachine;
 use super::answer::{Answer, Field, List, Pinned};
-use crate::command::{ObjectField, Range, Read, Scan};
+use crate::collections::name_of;
+use crate::command::{BitPos, ObjectField, Range, Read, Scan, WRONG_TYPE};
 use crate::glob::{Exhausted, Matcher};
 use crate::resp::Reply;
 
@@ -38,7 +39,8 @@ impl Read {
             Read::Get(_) | Read::StrLen(_) | Read::Ttl(_) | Read::PTtl(_) | Read::Type(_) => 1,
             Read::ExpireTime(_) | Read::PExpireTime(_) | Read::Object(..) => 1,
             Read::GetRange(..) | Read::GetBit(..) | Read::DbSize | Read::Time => 1,
-            Read::Changed(..) | Read::Subscribe(_) => 1,
+            Read::Changed(..) | Read::Subscribe(_) | Read::Value(_) => 1,
+            Read::Collection(call) => call.words.len(),
             Read::RandomKey => RANDOM_KEY_COST,
             Read::BitCount(..) | Read::BitPos(_) => BITS_COST,
             Read::Lcs(_) => limits::KV_KEYS_LISTED_MAX,
@@ -50,15 +52,36 @@ impl Read {
 }
 
 impl KvMachine {
+    /// Like [`Read::cost`], with the size of a collection. It is set high, so that the service checks its
+    /// memory after each long reply.
+    #[inline]
+    pub(crate) fn cost_of(&self, read: &Read) -> usize {
+        let Read::Collection(call) = read else { return read.cost() };
+        read.cost() + self.length_with(call.key(), 0) / 8
+    }
+
     /// Executes a read on the current state. `now_ms` is the node's estimate of the cluster's time, which is
     /// only used to compute times to live. Which keys are visible depends on [`clock_ms`](Self::clock_ms)
     /// alone.
     pub fn read(&mut self, read: &Read, now_ms: u64) -> Answer {
         match read {
-            Read::Get(key) => match self.visible(key) {
+            Read::Get(key) | Read::Value(key) => match self.visible(key) {
+                item if self.is_collection(item) && matches!(read, Read::Get(_)) => {
+                    WRONG_TYPE.into()
+                }
                 Some(item) => Answer::Value(self.pin(item)),
                 None => Reply::Nil.into(),
             },
+            Read::Collection(call) => self.outcome_of(call).reply.into(),
+            Read::StrLen(key)
+            | Read::GetRange(key, _)
+            | Read::GetBit(key, _)
+            | Read::BitCount(key, _)
+            | Read::BitPos(BitPos { key, .. })
+                if self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
             Read::MGet(keys) => self.get_several(keys),
             Read::Exists(keys) => {
                 Reply::count(keys.iter().filter(|key| self.visible(key).is_some()).count()).into()
@@ -71,7 +94,9 @@ impl KvMachine {
                 self.ttl(key, now_ms, |ttl_ms| ttl_ms.saturating_add(500) / 1000).into()
             }
             Read::PTtl(key) => self.ttl(key, now_ms, |ttl_ms| ttl_ms).into(),
-            Read::Type(key) => Reply::Simple(self.visible(key).map_or("none", |_| "string")).into(),
+            Read::Type(key) => {
+                Reply::Simple(name_of(self.visible(key).map(|it| self.kind(it)))).into()
+            }
             Read::Keys(pattern) => self.keys(pattern),
             Read::Scan(scan) => self.scan(scan),
             Read::DbSize => Reply::count(self.len()).into(),
@@ -154,6 +179,7 @@ impl KvMachine {
             return Reply::Nil;
         };
         match field {
+            ObjectField::Encoding if self.is_collection(Some(item)) => Reply::text("listpack"),
             ObjectField::Encoding if self.number(item).is_some() => Reply::text("int"),
             ObjectField::Encoding if self.length(item) <= EMBEDDED_MAX_BYTES => {
                 Reply::text("embstr")
@@ -168,7 +194,8 @@ impl KvMachine {
     }
 
     fn get_several(&mut self, keys: &[Bytes]) -> Answer {
-        let items: Vec<Option<CellId>> = keys.iter().map(|key| self.visible(key)).collect();
+        let string = |key: &Bytes| self.visible(key).filter(|it| !self.is_collection(Some(*it)));
+        let items: Vec<Option<CellId>> = keys.iter().map(string).collect();
         let length = |item: &CellId| self.keyspace.cells().value_bytes(*item);
         let total: usize = items.iter().flatten().map(length).sum();
         if total > limits::KV_REPLY_MAX_BYTES {
@@ -244,7 +271,7 @@ impl KvMachine {
             let verdict = scan.pattern.as_ref().map_or(Ok(true), |it| matcher.matches(it, key));
             // If the matcher exhausts its steps, the other keys of the bucket are returned without
             // matching them, so that no match is ever missed.
-            if scan.strings && verdict != Ok(false) {
+            if scan.kind.is_none_or(|kind| kind == Some(self.kind(item))) && verdict != Ok(false) {
                 found.push(item);
             }
             seen >= scan.count || verdict == Err(Exhausted)

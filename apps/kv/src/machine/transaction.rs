@@ -22,6 +22,8 @@ const REPLY_TOO_LONG: Reply = Reply::error(
 const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
 /// Copying or counting this many bytes takes about as long as looking a key up.
 const BYTES_PER_LOOKUP: usize = 512;
+/// The same for searching a collection.
+const COLLECTION_BYTES_PER_LOOKUP: usize = 256;
 /// An entry may only set one table aside, so two flushes must cost too much.
 const FLUSH_COST: usize = limits::KV_TRANSACTION_COST_MAX / 2 + 1;
 
@@ -127,6 +129,12 @@ impl KvMachine {
         let (mut needs, mut count) = (Needs::default(), 0);
         for command in transaction.commands() {
             count += 1;
+            if let Ok(
+                Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)),
+            ) = &command
+            {
+                needs.cost += needs.longest(self, call.key()) / COLLECTION_BYTES_PER_LOOKUP;
+            }
             match &command {
                 Ok(Command::Write(Write::Flush)) => {
                     needs.keys = Growths::new();

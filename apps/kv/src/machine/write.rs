@@ -14,7 +14,8 @@ use super::events::Event;
 use super::transaction::{Growth, Growths, TOO_LARGE};
 use super::{KvMachine, Settings};
 use crate::command::{
-    ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition, Write,
+    ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition,
+    WRONG_TYPE, Write,
 };
 use crate::resp::{Reply, parse_i64};
 
@@ -28,7 +29,7 @@ pub const REVOKED: Reply = Reply::error(
 );
 
 const OVERFLOW: Reply = Reply::error("ERR increment or decrement would overflow");
-const NEEDS_UPGRADE: Reply = Reply::error(
+pub const NEEDS_UPGRADE: Reply = Reply::error(
     "ERR some members of the cluster do not support this command: upgrade all of them first",
 );
 /// Maximum length of an integer in decimal.
@@ -60,6 +61,22 @@ impl KvMachine {
         }
         match write {
             Write::Set(set) => self.set(set),
+            Write::Collection(call) => self.change_collection(call).into(),
+            Write::GetDel(key)
+            | Write::Append { key, .. }
+            | Write::GetEx { key, .. }
+            | Write::SetRange { key, .. }
+            | Write::SetBit { key, .. }
+            | Write::AddDecimal { key, .. }
+                if self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
+            Write::DelIf { key, condition }
+                if condition.compares_value() && self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
             Write::GetDel(key) => match self.visible(key) {
                 Some(item) => {
                     let value = self.pin(item);
@@ -136,6 +153,7 @@ impl KvMachine {
             | Write::Flush
             | Write::Notify(_)
             | Write::Transaction(_)
+            | Write::Collection(_)
             | Write::DelIf { .. }
             | Write::GetEx { .. }
             | Write::ExpireAt { .. }
@@ -215,6 +233,9 @@ impl KvMachine {
 
     fn set(&mut self, set: &Set) -> Answer {
         let item = self.visible(&set.key);
+        if set.needs_string() && self.is_collection(item) {
+            return WRONG_TYPE.into();
+        }
         let holds = self.holds(&set.condition, item);
         if holds && !self.has_room(&[(&set.key, set.value.len())]) {
             return OUT_OF_MEMORY.into();
@@ -282,7 +303,8 @@ impl KvMachine {
         let item = self.visible(key);
         let deadline_ms = self.deadline_of(item);
         let Some(number) = item.map_or(Some(0), |item| self.number(item)) else {
-            return NOT_INTEGER;
+            // The encoding of a collection is never a number.
+            return if self.is_collection(item) { WRONG_TYPE } else { NOT_INTEGER };
         };
         let Some(sum) = number.checked_add(delta) else {
             return OVERFLOW;

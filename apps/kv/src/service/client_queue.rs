@@ -146,15 +146,18 @@ impl KvService {
     /// may free memory.
     pub(super) fn admit_write(&self, client: ClientId, write: &Write) -> State {
         if let Some(refusal) = self.machine.refusal_of(write) {
-            // The entry that enables it may be among those that a restart has yet to apply.
-            let is_replaying = self.machine.applied() < self.replayed;
-            return State::Answered(if is_replaying { REPLAYING } else { refusal }.into());
+            return State::Answered(self.unless_replaying(refusal).into());
         }
         let alone = self.clients.get(&client).is_some_and(|client| client.slots.is_empty());
         if alone && self.machine.lacks_room_for(write) {
             return State::Answered(OUT_OF_MEMORY.into());
         }
         State::WriteToStart(write.draft(self.grant_of(client)))
+    }
+
+    /// The entry that enables a command may be among those that a restart has yet to apply.
+    pub(super) fn unless_replaying(&self, refusal: Reply) -> Reply {
+        if self.machine.applied() < self.replayed { REPLAYING } else { refusal }
     }
 
     pub(super) fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
@@ -237,7 +240,7 @@ impl KvService {
                     answer
                 }
                 Answerable::Read(read) => {
-                    *budget = budget.saturating_sub(read.cost());
+                    *budget = budget.saturating_sub(self.machine.cost_of(&read));
                     let answer =
                         self.machine.read_as(known.login, &read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(&read, &answer);

@@ -12,6 +12,7 @@ use super::pubsub::{is_for_subscribers, only_subscriptions};
 use super::{ClientId, KvService, SubmitError, Token};
 use crate::KvMachine;
 use crate::command::{Command, Local, Read, Transaction, Write, find};
+use crate::machine::{NEEDS_UPGRADE, TYPES_VERSION};
 use crate::resp::Reply;
 
 const QUEUED: Reply = Reply::Simple("QUEUED");
@@ -66,6 +67,13 @@ impl KvService {
                 only_subscriptions(&words[0])
             }
             Ok(Command::Read(Read::Watch(_))) if is_in_transaction => WATCH_INSIDE,
+            Ok(command)
+                if is_in_transaction
+                    && command.needs_types()
+                    && self.machine.settings().version < TYPES_VERSION =>
+            {
+                return self.refuse(client, self.unless_replaying(NEEDS_UPGRADE), now);
+            }
             Ok(command) if is_in_transaction && !ends_transaction(command) => {
                 self.add_to_transaction(client, &words, is_for_transactions(command))?
             }

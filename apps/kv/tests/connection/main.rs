@@ -1,5 +1,6 @@
 //! Tests of connections that send fast, read slowly, or use a lot of memory.
 
+mod collections;
 mod crowds;
 mod long_commands;
 mod notifications;
@@ -51,6 +52,13 @@ impl Server {
     fn upgraded(count: u64) -> Server {
         let mut server = Server::new(count);
         server.agree_on(1);
+        server
+    }
+
+    /// The same with collections and scripts.
+    fn with_types(count: u64) -> Server {
+        let mut server = Server::new(count);
+        server.agree_on(kv::machine::TYPES_VERSION);
         server
     }
 

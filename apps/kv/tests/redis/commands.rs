@@ -7,6 +7,8 @@
 use base::Prng;
 use bytes::Bytes;
 
+use crate::collections;
+
 const KEYS: &[&str] = &["a", "b", "c", "key:1", "key:2", ""];
 
 /// Words in lower case are replaced by random ones.
@@ -184,6 +186,7 @@ const PATTERNS: &[&str] = &["*", "?", "[a-b]", "key:*", "k*2", "[^a]*", "\\a"];
 pub struct Generator {
     prng: Prng,
     deadlines: u64,
+    has_collections: bool,
 }
 
 fn words(line: &str) -> Vec<Bytes> {
@@ -195,16 +198,21 @@ pub fn final_reads() -> impl Iterator<Item = Vec<Bytes>> {
     let reads = ["GET", "PTTL"]
         .iter()
         .flat_map(|name| KEYS.iter().map(move |key| words(&format!("{name} {key}"))));
-    reads.chain([words("DBSIZE")])
+    reads.chain(["DBSIZE", "HGETALL h", "ZRANGE z 0 -1 WITHSCORES"].map(words))
 }
 
 impl Generator {
     pub fn new(seed: u64) -> Generator {
-        Generator { prng: Prng::new(seed), deadlines: 0 }
+        Generator { prng: Prng::new(seed), deadlines: 0, has_collections: seed % 4 >= 2 }
     }
 
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.prng.below(choices.len() as u64) as usize]
+    }
+
+    fn form(&mut self) -> &'static str {
+        let is_typed = self.has_collections && self.prng.chance(2, 3);
+        self.pick(if is_typed { collections::FORMS } else { FORMS })
     }
 
     /// At least `count` commands.
@@ -214,7 +222,7 @@ impl Generator {
             if self.prng.chance(1, 30) {
                 self.transaction(&mut commands);
             }
-            let form = self.pick(FORMS);
+            let form = self.form();
             commands.push(self.command(form));
         }
         commands
@@ -225,7 +233,7 @@ impl Generator {
         for (start, count_max) in [(watch, 4), (words("MULTI"), 10)] {
             commands.push(start);
             for _ in 0..self.prng.below(count_max) {
-                let form = self.pick(FORMS);
+                let form = self.form();
                 if !INEXACT.iter().any(|part| form.contains(part)) {
                     commands.push(self.command(form));
                 }
@@ -261,7 +269,10 @@ impl Generator {
             "classes" => self.pick(&["KEA", "nxKE$g", "Eg$", "K$n", "Kgx", "A", "", "Kq"]),
             "pattern" => self.pick(PATTERNS),
             "seconds" | "millis" | "unix" | "unixmillis" => return self.time(kind),
-            fixed => return Bytes::copy_from_slice(fixed.as_bytes()),
+            other => match collections::choices(other) {
+                Some(choices) => self.pick(choices),
+                None => return Bytes::copy_from_slice(other.as_bytes()),
+            },
         };
         Bytes::from_static(text.as_bytes())
     }

@@ -24,6 +24,16 @@ struct Difference {
 
 const DIFFERENCES: &[Difference] = &[
     Difference {
+        _text: "commands for strings report an invalid argument before WRONGTYPE",
+        explains: |case| {
+            ["bitcount", "bitpos", "getex", "incrbyfloat", "lcs", "setrange"]
+                .iter()
+                .any(|name| case.is(name))
+                && case.is_refused()
+                && matches!(&case.theirs, Reply::Error(text) if text.starts_with("WRONGTYPE") || text.ends_with("string values"))
+        },
+    },
+    Difference {
         _text: "INCRBYFLOAT adds decimal numbers exactly",
         explains: |case| match (&case.ours, &case.theirs) {
             (Reply::Bulk(ours), Reply::Bulk(theirs)) => {

@@ -4,6 +4,7 @@
 //! `REDIS_COMMANDS` is the number of commands, 20,000 by default. A failure is printed as the shortest
 //! sequence that was found. [`differences`] lists the intended differences.
 
+mod collections;
 mod commands;
 mod differences;
 mod peer;

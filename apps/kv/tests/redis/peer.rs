@@ -20,7 +20,7 @@ pub trait Peer {
         let hello = &format!("HELLO {protocol}")[..];
         for (connection, lines) in [
             (SUBSCRIBER, ["RESET", hello, "SUBSCRIBE a", "PSUBSCRIBE [_ab]*"]),
-            (CLIENT, ["RESET", hello, "FLUSHALL", "CONFIG SET notify-keyspace-events KEg$xn"]),
+            (CLIENT, ["RESET", hello, "FLUSHALL", "CONFIG SET notify-keyspace-events KEg$lhzxn"]),
         ] {
             for line in lines {
                 self.send(connection, format!("{line}\r\n").as_bytes());

@@ -30,6 +30,7 @@ impl Reply {
             "+" => Reply::Simple(text.into()),
             "-" => Reply::Error(text.into()),
             ":" => Reply::Integer(length()),
+            "," => Reply::Other(first, vec![Reply::Simple(text.into())]),
             "_" => Reply::Nil(first),
             "$" | "*" if length() < 0 => Reply::Nil(first),
             "%" | "~" | ">" => {

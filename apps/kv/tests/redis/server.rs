@@ -48,6 +48,8 @@ impl Server {
         let socket = folder.path().join("socket");
         let mut command = redis(program);
         command.args(["--port", "0", "--save", "", "--appendonly", "no"]);
+        // Redis then keeps fields in the order of their creation, too.
+        command.args(["--hash-max-listpack-value", "1000"]);
         command.arg("--unixsocket").arg(&socket).arg("--dir").arg(folder.path());
         let child = command.stdout(Stdio::null()).spawn().expect("Redis starts");
         let process = Process { child, _folder: folder };

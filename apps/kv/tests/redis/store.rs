@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base::{Instant, LogIndex, NodeId, Term};
 use kv::command::Write;
-use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp, VERSION};
+use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp, TYPES_VERSION};
 use kv::service::{ClientId, Config, Output};
 use kv::{Connection, KvService};
 
@@ -29,7 +29,7 @@ impl Store {
         let mut service = KvService::new(Config { id, epoch: 2 }, started_ms, now);
         service.handle_settings(
             LogIndex(1),
-            kv::machine::supported_settings(VERSION, 16 << 20, 64 << 20),
+            kv::machine::supported_settings(TYPES_VERSION, 16 << 20, 64 << 20),
             now,
         );
         let order =

@@ -7,7 +7,7 @@ use base::Instant;
 use base::limits::WASI_LISTED_KEYS_MAX;
 use bytes::Bytes;
 use kv::Reply;
-use kv::command::Command;
+use kv::command::{Command, Read};
 use service::{ErrorCode, Outcome, ServiceError};
 use wasi::{Operation, Process};
 
@@ -44,7 +44,11 @@ pub(super) fn command(request: &wasi::Request) -> Option<Command> {
             &[name, cursor, "COUNT".into(), SCAN_COUNT.to_string().into()]
         }
     };
-    Command::parse(words).ok()
+    match Command::parse(words).ok()? {
+        // A file has no type.
+        Command::Read(Read::Get(key)) => Some(Read::Value(key).into()),
+        command => Some(command),
+    }
 }
 
 pub(super) fn answer(

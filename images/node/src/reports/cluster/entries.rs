@@ -86,6 +86,7 @@ fn of_store(content: &Bytes, caller: &Caller) -> String {
     };
     let Ok(write) = write else { return "malformed".into() };
     let (name, key, count) = name_and_keys(&write);
+    let name = if let Write::Collection(_) = write { &name.to_ascii_uppercase() } else { name };
     let Some(key) = key.filter(|key| caller.may_read(key)).map(|key| String::from_utf8_lossy(key))
     else {
         return name.into();
@@ -106,6 +107,7 @@ fn name_and_keys(write: &Write) -> (&'static str, Option<&Bytes>, usize) {
         Write::Flush => return ("FLUSHALL", None, 0),
         Write::Transaction(_) => return ("EXEC", None, 0),
         Write::Notify(_) => return ("CONFIG SET notify-keyspace-events", None, 0),
+        Write::Collection(call) => (call.name(), call.key()),
         Write::Set(set) => ("SET", &set.key),
         Write::GetDel(key) => ("GETDEL", key),
         Write::DelIf { key, .. } => ("DEL", key),

@@ -1,0 +1,82 @@
+//! Commands that keep their words until they are executed, also in the log.
+
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader};
+use base::limits;
+use bytes::Bytes;
+
+use super::{Command, CommandError, ObjectField, Read, Spec, Write, codec, parse};
+
+/// The longest text of a score.
+const SCORE_MAX_BYTES: usize = 24;
+/// The longest result of `HINCRBY` and `HINCRBYFLOAT`.
+const SUM_MAX_BYTES: usize = 38;
+
+/// A command with as many words as its row asks for, which is at least two.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Call {
+    pub(crate) spec: &'static Spec,
+    pub(crate) words: Vec<Bytes>,
+}
+
+impl Call {
+    pub(super) fn new(spec: &'static Spec, args: &[Bytes]) -> Result<Call, CommandError> {
+        let mut words = Vec::with_capacity(1 + args.len());
+        words.push(spec.name.into());
+        for word in args {
+            words.push(parse::value(word)?);
+        }
+        Ok(Call { spec, words })
+    }
+
+    /// The name of the command, in lower case.
+    pub fn name(&self) -> &'static str {
+        self.spec.name
+    }
+
+    /// The key of a collection.
+    pub fn key(&self) -> &Bytes {
+        &self.words[1]
+    }
+
+    /// An upper bound for the length of a collection after this command, in bytes.
+    pub(crate) fn length_after(&self, before: usize) -> usize {
+        let args = &self.words[2..];
+        let numbers = match self.spec.name {
+            _ if !self.spec.flags.contains(&"denyoom") => return before,
+            "zadd" | "zincrby" => args.len() / 2 * SCORE_MAX_BYTES,
+            "hincrby" | "hincrbyfloat" => SUM_MAX_BYTES,
+            _ => 0,
+        };
+        let framed = args.iter().map(|word| word.len() + word.len().max(1).ilog10() as usize + 3);
+        (before + numbers + framed.sum::<usize>()).min(limits::VALUE_MAX_BYTES)
+    }
+}
+
+pub(super) fn collection(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
+    parse::key(&args[0])?;
+    let call = Call::new(spec, args)?;
+    Ok(if spec.is_write() { Write::Collection(call).into() } else { Read::Collection(call).into() })
+}
+
+#[inline(never)]
+pub(super) fn decode(reader: &mut Reader<'_>, source: &Bytes) -> Result<Write, DecodeError> {
+    match Command::parse(&codec::several(reader, source, codec::value)?) {
+        Ok(Command::Write(write @ Write::Collection(_))) => Ok(write),
+        _ => Err(DecodeError),
+    }
+}
+
+impl Command {
+    /// Whether a transaction with it needs [`TYPES_VERSION`](crate::machine::TYPES_VERSION).
+    pub(crate) fn needs_types(&self) -> bool {
+        match self {
+            Command::Write(write) => write.needs_version() >= crate::machine::TYPES_VERSION,
+            Command::Read(read) => {
+                matches!(read, Read::Collection(_) | Read::Object(ObjectField::Memory, _))
+            }
+            Command::Local(_) | Command::Service(_) => false,
+        }
+    }
+}

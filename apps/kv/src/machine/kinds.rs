@@ -1,0 +1,72 @@
+//! Kinds of values: executes commands for collections, and keeps those for strings away from them.
+
+use alloc::vec::Vec;
+
+use keyspace::{CellId, Kind, Part};
+
+use super::{Event, KvMachine, OUT_OF_MEMORY};
+use crate::collections::{self, Outcome};
+use crate::command::{Call, Set, SetAnswer, SetCondition};
+use crate::resp::Reply;
+
+impl SetCondition {
+    pub(super) fn compares_value(&self) -> bool {
+        matches!(self, SetCondition::Equal(_) | SetCondition::Different(_))
+    }
+}
+
+impl Set {
+    /// Whether it uses the previous value. Otherwise it replaces a value of any kind.
+    pub(super) fn needs_string(&self) -> bool {
+        self.answer == SetAnswer::Previous || self.condition.compares_value()
+    }
+}
+
+impl KvMachine {
+    #[inline]
+    pub(super) fn kind(&self, item: CellId) -> Kind {
+        self.keyspace.cells().kind(item)
+    }
+
+    #[inline]
+    pub(super) fn is_collection(&self, item: Option<CellId>) -> bool {
+        item.is_some_and(|item| self.kind(item) != Kind::String)
+    }
+
+    #[inline(never)]
+    pub(super) fn has_collection(&self, key: &[u8]) -> bool {
+        self.is_collection(self.visible(key))
+    }
+
+    /// Computes what a command does, on a copy of the collection.
+    #[inline(never)]
+    pub(super) fn outcome_of(&self, call: &Call) -> Outcome {
+        let (item, mut value) = (self.visible(call.key()), Vec::new());
+        let is_of_kind = item.is_none_or(|item| self.kind(item) == collections::kind_of(call));
+        if let Some(item) = item.filter(|_| is_of_kind) {
+            value.reserve_exact(self.length(item));
+            self.keyspace.cells().value(item).for_each(|piece| value.extend_from_slice(piece));
+        }
+        collections::execute(call, is_of_kind.then_some(&value))
+            .unwrap_or_else(|error| error.reply().into())
+    }
+
+    #[inline(never)]
+    pub(super) fn change_collection(&mut self, call: &Call) -> Reply {
+        let Outcome { reply, change } = self.outcome_of(call);
+        let Some((value, event)) = change else { return reply };
+        let (key, kind) = (call.key(), collections::kind_of(call));
+        match self.visible(key) {
+            Some(item) if value.is_empty() => {
+                self.note(event, key);
+                self.remove(item, Event::Del);
+            }
+            _ if !self.has_room(&[(key, value.len())]) => return OUT_OF_MEMORY,
+            item => {
+                debug_assert!(value.len() <= call.length_after(self.length_with(key, 0)));
+                self.put_kind(kind, key, &[Part::Bytes(&value)], self.deadline_of(item), event);
+            }
+        }
+        reply
+    }
+}
