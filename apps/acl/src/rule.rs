@@ -134,7 +134,7 @@ impl Rule {
 
 fn selector(name: &str, is_command: &dyn Fn(&str) -> bool) -> Result<Selector, RuleError> {
     let name: String = name.to_ascii_lowercase();
-    let is_plain = |it: char| it.is_ascii_lowercase() || "|.-".contains(it);
+    let is_plain = |it: char| it.is_ascii_lowercase() || "|.-_".contains(it);
     let found = match name.strip_prefix('@') {
         Some(category) => Categories::named(category).map(Selector::Category),
         None => {

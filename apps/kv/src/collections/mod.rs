@@ -19,7 +19,7 @@ use crate::glob::Matcher;
 use crate::machine::Event;
 use crate::resp::{Reply, parse_u64};
 use packed::Packed;
-pub use packed::order;
+pub use packed::{ELEMENTS_MAX, order};
 
 /// `HSCAN` and `ZSCAN` may compare each byte of a collection with the pattern this often.
 const PATTERN_STEPS_PER_BYTE: u64 = 4;

@@ -6,7 +6,7 @@ use base::codec::{DecodeError, Reader};
 use base::limits;
 use bytes::Bytes;
 
-use super::{Command, CommandError, ObjectField, Read, Spec, Write, codec, parse};
+use super::{Command, CommandError, Local, ObjectField, Read, Spec, Write, codec, options, parse};
 
 /// The longest text of a score.
 const SCORE_MAX_BYTES: usize = 24;
@@ -40,6 +40,15 @@ impl Call {
         &self.words[1]
     }
 
+    /// The keys and the other arguments of a script.
+    pub(crate) fn inputs(&self) -> Result<(&[Bytes], &[Bytes]), CommandError> {
+        let count = usize::try_from(parse::integer(&self.words[2])?);
+        let count =
+            count.map_err(|_| CommandError::Other("ERR Number of keys can't be negative"))?;
+        let inputs = self.words[3..].split_at_checked(count);
+        inputs.ok_or(CommandError::Other("ERR Number of keys can't be greater than number of args"))
+    }
+
     /// An upper bound for the length of a collection after this command, in bytes.
     pub(crate) fn length_after(&self, before: usize) -> usize {
         let args = &self.words[2..];
@@ -60,10 +69,44 @@ pub(super) fn collection(spec: &'static Spec, args: &[Bytes]) -> Result<Command,
     Ok(if spec.is_write() { Write::Collection(call).into() } else { Read::Collection(call).into() })
 }
 
+fn source(word: &Bytes) -> Result<Bytes, CommandError> {
+    let fits = word.len() <= lua::SOURCE_MAX_BYTES;
+    fits.then(|| word.clone()).ok_or(CommandError::Other(lua::Exceeded::SOURCE.0))
+}
+
+/// `EVAL script count [key …] [argument …]`.
+pub(super) fn eval(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
+    source(&args[0])?;
+    let call = Call::new(spec, args)?;
+    call.inputs()?;
+    Ok(Write::Eval(call).into())
+}
+
+/// `SCRIPT subcommand [argument …]`.
+pub(super) fn script(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
+    match (&parse::lower(&args[0])[..], &args[1..]) {
+        (b"load", [text]) => Ok(Write::LoadScript(source(text)?).into()),
+        (b"load", _) => Err(CommandError::Arity("script|load")),
+        (b"exists", names) if (1..=limits::KV_FIRST_RELEASE_WORDS_MAX).contains(&names.len()) => {
+            Ok(Read::HasScripts(names.to_vec()).into())
+        }
+        (b"exists", _) => Err(CommandError::Arity("script|exists")),
+        (b"flush", mode) if options::flush(mode).is_ok() => Ok(Write::FlushScripts.into()),
+        (b"flush", _) => {
+            Err(CommandError::Other("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))
+        }
+        // A node takes no command while it runs a script.
+        (b"kill", []) => Err(CommandError::Other("NOTBUSY No scripts in execution right now.")),
+        (b"kill", _) => Err(CommandError::Arity("script|kill")),
+        (b"help", _) => Ok(Local::Help(&["SCRIPT LOAD | EXISTS | FLUSH | KILL"]).into()),
+        _ => Err(CommandError::UnknownSubcommand { command: spec.name, name: args[0].clone() }),
+    }
+}
+
 #[inline(never)]
 pub(super) fn decode(reader: &mut Reader<'_>, source: &Bytes) -> Result<Write, DecodeError> {
     match Command::parse(&codec::several(reader, source, codec::value)?) {
-        Ok(Command::Write(write @ Write::Collection(_))) => Ok(write),
+        Ok(Command::Write(write @ (Write::Collection(_) | Write::Eval(_)))) => Ok(write),
         _ => Err(DecodeError),
     }
 }
@@ -74,7 +117,12 @@ impl Command {
         match self {
             Command::Write(write) => write.needs_version() >= crate::machine::TYPES_VERSION,
             Command::Read(read) => {
-                matches!(read, Read::Collection(_) | Read::Object(ObjectField::Memory, _))
+                matches!(
+                    read,
+                    Read::Collection(_)
+                        | Read::HasScripts(_)
+                        | Read::Object(ObjectField::Memory, _)
+                )
             }
             Command::Local(_) | Command::Service(_) => false,
         }

@@ -41,6 +41,8 @@ const GRANTED: u8 = 20;
 const GRANT_BYTES: usize = 9;
 /// Since [`TYPES_VERSION`]: the words of a command.
 const CALL: u8 = 21;
+const LOAD_SCRIPT: u8 = 22;
+const FLUSH_SCRIPTS: u8 = 23;
 
 impl Write {
     /// Whether an encoded write can only reduce memory usage: it deletes keys, or sets a deadline for that.
@@ -74,7 +76,9 @@ impl Write {
     /// [`Settings`](crate::machine::Settings)). Members of an earlier version cannot decode it.
     pub fn needs_version(&self) -> u32 {
         let is_old = match self {
-            Write::Collection(_) => return TYPES_VERSION,
+            Write::Collection(_) | Write::Eval(_) | Write::LoadScript(_) | Write::FlushScripts => {
+                return TYPES_VERSION;
+            }
             Write::Set(set) => {
                 matches!(
                     set.condition,
@@ -121,8 +125,9 @@ impl Write {
             Write::Expire { key, .. } | Write::ExpireAt { key, .. } | Write::GetEx { key, .. } => {
                 10 + longest(key)
             }
-            Write::Flush => 1,
-            Write::Collection(call) => 1 + Transaction::length_of(&call.words),
+            Write::Flush | Write::FlushScripts => 1,
+            Write::LoadScript(source) => 1 + longest(source),
+            Write::Collection(call) | Write::Eval(call) => 1 + Transaction::length_of(&call.words),
             Write::Notify(_) => 3,
             Write::Transaction(transaction) => 1 + transaction.encoded_length(),
             Write::DelIf { key, condition } => 1 + longest(key) + condition_length(condition),
@@ -180,7 +185,9 @@ impl Write {
             Write::Flush => {
                 writer.u8(FLUSH);
             }
-            Write::Collection(call) => {
+            Write::LoadScript(source) => _ = writer.u8(LOAD_SCRIPT).length_prefixed(source),
+            Write::FlushScripts => _ = writer.u8(FLUSH_SCRIPTS),
+            Write::Collection(call) | Write::Eval(call) => {
                 writer.u8(CALL);
                 Transaction::add_command(bytes, &call.words);
             }
@@ -253,6 +260,8 @@ impl Write {
             },
             PERSIST => Write::Persist(key(&mut reader, bytes)?),
             FLUSH => Write::Flush,
+            LOAD_SCRIPT => Write::LoadScript(value(&mut reader, bytes)?),
+            FLUSH_SCRIPTS => Write::FlushScripts,
             CALL => super::call::decode(&mut reader, bytes)?,
             NOTIFY => Write::Notify(Notifications(reader.u16()?)),
             TRANSACTION => Write::Transaction(Transaction::decode(&mut reader, bytes)?),

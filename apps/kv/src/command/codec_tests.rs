@@ -62,11 +62,17 @@ const NEW_WRITES: &[&str] = &[
     "INCRBYFLOAT k -0.1",
 ];
 
+const TYPED_WRITES: &[&str] =
+    &["HSET k f v", "ZPOPMIN k", "EVAL return 1 k a", "SCRIPT LOAD return", "SCRIPT FLUSH"];
+
 /// What has become a command of its own is still the `SET` or `DEL` that every member knows.
 #[test]
 fn only_new_writes_need_a_new_version() {
     for line in WRITES.iter().chain(&["SETEX k 1 v", "PSETEX k 1 v", "GETSET k v", "UNLINK a b"]) {
         assert_eq!(write(line).needs_version(), 0, "{line}");
+    }
+    for line in TYPED_WRITES {
+        assert_eq!(write(line).needs_version(), TYPES_VERSION, "{line}");
     }
     for line in NEW_WRITES {
         assert_eq!(write(line).needs_version(), 1, "{line}");
@@ -75,7 +81,7 @@ fn only_new_writes_need_a_new_version() {
 
 #[test]
 fn every_write_comes_back_and_no_part_of_one_is_one() {
-    for line in WRITES.iter().chain(NEW_WRITES) {
+    for line in WRITES.iter().chain(NEW_WRITES).chain(TYPED_WRITES) {
         let (write, bytes) = (write(line), encode(&write(line)));
         let spare = write.encoded_length().checked_sub(bytes.len());
         assert!(spare.is_some_and(|spare| spare < 24), "{line}: {spare:?}");

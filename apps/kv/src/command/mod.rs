@@ -165,6 +165,12 @@ pub enum Write {
     },
     /// A command that changes a hash, a sorted set or a list.
     Collection(Call),
+    /// `EVAL` in all its forms.
+    Eval(Call),
+    /// `SCRIPT LOAD`.
+    LoadScript(Bytes),
+    /// `SCRIPT FLUSH`.
+    FlushScripts,
 }
 
 /// A command that gives a key the value and the deadline of another one.
@@ -307,6 +313,8 @@ pub enum Read {
     Collection(Call),
     /// Like `GET`, but it also returns the encoding of a collection.
     Value(Bytes),
+    /// `SCRIPT EXISTS`.
+    HasScripts(Vec<Bytes>),
     /// See [`versions::wait`](crate::service::versions::wait).
     Changed(Bytes, LogIndex),
     /// Becomes a [`Local::Subscribe`] once the node has caught up.

@@ -35,6 +35,8 @@ pub enum Name {
     Discard,
     /// `ECHO`.
     Echo,
+    /// `EVAL`, `EVALSHA`, and their forms that only read.
+    Eval,
     /// `EXEC`.
     Exec,
     /// `EXISTS`.
@@ -121,6 +123,8 @@ pub enum Name {
     Reset,
     /// `SCAN`.
     Scan,
+    /// `SCRIPT`.
+    Script,
     /// `SELECT`.
     Select,
     /// `SET`.

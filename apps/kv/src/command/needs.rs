@@ -25,7 +25,7 @@ pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> P
     let is_dangerous = has(&["flushall", "flushdb", "info", "keys"], name);
     let categories = Categories::of(&[
         if has(flags, "fast") { "fast" } else { "slow" },
-        if has(flags, "readonly") { "read" } else { "all" },
+        if has(flags, "readonly") && !has(&["scripting"], group) { "read" } else { "all" },
         if is_change { "write" } else { "all" },
         if is_dangerous { "dangerous" } else { "all" },
     ]);
@@ -52,6 +52,9 @@ impl Command {
             Command::Local(Local::ClientKill(_)) => ("client|kill", categories.and(ADMIN)),
             Command::Read(Read::Object(ObjectField::Memory, _)) => ("memory|usage", categories),
             Command::Local(Local::ClientReply(_)) => ("client|reply", categories),
+            Command::Write(Write::LoadScript(_)) => ("script|load", categories),
+            Command::Write(Write::FlushScripts) => ("script|flush", categories),
+            Command::Read(Read::HasScripts(_)) => ("script|exists", categories),
             Command::Local(Local::ClientId) => ("client|id", categories),
             Command::Local(Local::ClientInfo) => ("client|info", categories),
             Command::Local(Local::ClientGetName) => ("client|getname", categories),
@@ -113,7 +116,9 @@ impl Write {
             Write::Collection(call) if reveals_content(call) => changes(call.key()),
             Write::Collection(call) => writes(call.key()),
             Write::Flush => rights.allow_all_keys(Access::Write),
-            Write::Notify(_) => true,
+            Write::Notify(_) | Write::LoadScript(_) | Write::FlushScripts => true,
+            // Every node checks each command that it calls.
+            Write::Eval(_) => true,
             // Its commands are checked one by one.
             Write::Transaction(_) => false,
         }
@@ -154,7 +159,7 @@ impl Read {
             Read::Lcs(lcs) => lcs.keys.iter().all(reads),
             Read::Keys(_) | Read::Scan(_) if !is_in_transaction => true,
             Read::Keys(_) | Read::Scan(_) | Read::RandomKey => rights.allow_all_keys(Access::Read),
-            Read::DbSize | Read::Time | Read::Subscribe(_) => true,
+            Read::DbSize | Read::HasScripts(_) | Read::Time | Read::Subscribe(_) => true,
         }
     }
 }

@@ -78,6 +78,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
             Write::Add { key: key(&args[0])?, delta }.into()
         }
         Name::Discard => Local::Discard.into(),
+        Name::Eval => call::eval(spec, args)?,
         Name::Exec => Local::Exec.into(),
         Name::Del | Name::Unlink => Write::Del(keys(args)?).into(),
         Name::DelEx => options::delete_if(args)?.into(),
@@ -128,6 +129,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::RenameNx => transfer(args, Transfer::RenameNx)?.into(),
         Name::Reset => Local::Reset.into(),
         Name::Scan => Read::Scan(options::scan(args)?).into(),
+        Name::Script => call::script(spec, args)?,
         Name::Select => local::select(&args[0])?.into(),
         Name::Set => options::set(args)?.into(),
         Name::SetBit => strings::set_bit(args)?.into(),

@@ -96,6 +96,9 @@ const CONNECTION: &[&str] = &["noscript", "loading", "stale", "fast", "no_auth",
 /// Commands with subcommands. Redis gives flags only to the subcommands.
 const CONTAINER: &[&str] = &[];
 
+const EVAL_RO: &[&str] =
+    &["readonly", "noscript", "stale", "skip_monitor", "no_mandatory_keys", "movablekeys"];
+const EVAL: &[&str] = EVAL_RO.split_at(1).1;
 const PUBSUB: &[&str] = &["pubsub", "noscript", "loading", "stale"];
 const TRANSACTION: &[&str] = &["noscript", "loading", "stale", "fast", "allow_busy"];
 
@@ -134,6 +137,14 @@ pub static TABLE: &[Spec] = &[
         ("transactions", "2.0.0", "Discard all commands issued after MULTI")),
     row(Name::Echo, "echo", 2, LOCAL, Keys::None,
         ("connection", "1.0.0", "Echo the given string")),
+    row(Name::Eval, "eval", -3, EVAL, Keys::None,
+        ("scripting", "2.6.0", "Run a script")),
+    row(Name::Eval, "eval_ro", -3, EVAL_RO, Keys::None,
+        ("scripting", "7.0.0", "Run a script that only reads")),
+    row(Name::Eval, "evalsha", -3, EVAL, Keys::None,
+        ("scripting", "2.6.0", "Run a cached script")),
+    row(Name::Eval, "evalsha_ro", -3, EVAL_RO, Keys::None,
+        ("scripting", "7.0.0", "Run a cached script that only reads")),
     row(Name::Exec, "exec", 1, &["noscript", "loading", "stale", "skip_slowlog"], Keys::None,
         ("transactions", "1.2.0", "Execute all commands issued after MULTI")),
     row(Name::Exists, "exists", -2, READ, Keys::All,
@@ -256,6 +267,8 @@ pub static TABLE: &[Spec] = &[
         ("connection", "6.2.0", "Reset the connection")),
     row(Name::Scan, "scan", -2, READ_SLOW, Keys::None,
         ("generic", "2.8.0", "Incrementally iterate the keys space")),
+    row(Name::Script, "script", -2, CONTAINER, Keys::None,
+        ("scripting", "2.6.0", "Manage the cache of scripts")),
     row(Name::Select, "select", 2, LOCAL, Keys::None,
         ("connection", "1.0.0", "Change the selected database for the current connection")),
     row(Name::Set, "set", -3, GROW_SLOW, Keys::First,

@@ -60,7 +60,8 @@ impl Transaction {
         self.words().map(|words| Command::parse(&words))
     }
 
-    fn words(&self) -> impl Iterator<Item = Vec<Bytes>> {
+    /// The words of each command.
+    pub(crate) fn words(&self) -> impl Iterator<Item = Vec<Bytes>> {
         let mut reader = Reader::new(&self.commands);
         core::iter::from_fn(move || codec::several(&mut reader, &self.commands, codec::value).ok())
     }
@@ -127,6 +128,9 @@ impl Write {
             | Write::DelIf { .. }
             | Write::Flush
             | Write::Notify(_)
+            | Write::Eval(_)
+            | Write::LoadScript(_)
+            | Write::FlushScripts
             | Write::Transaction(_) => {}
         }
     }

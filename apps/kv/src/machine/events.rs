@@ -70,7 +70,7 @@ pub const EVENTS: [(u8, &str); Event::Del as usize + 1] = [
 ];
 
 /// The events of one log entry. They take little more memory than the keys in that entry.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Events {
     /// The keys, concatenated.
     keys: Vec<u8>,
@@ -78,8 +78,8 @@ pub struct Events {
     marks: Vec<(u16, u32)>,
     /// Whether all keys were removed.
     pub is_flushed: bool,
-    /// What a transaction has published, each with the position of its command.
-    pub messages: Vec<(usize, Message)>,
+    /// What was published, each with the position of its command, unless a script has called that.
+    pub messages: Vec<(Option<usize>, Message)>,
 }
 
 impl Events {

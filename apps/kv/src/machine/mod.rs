@@ -29,6 +29,8 @@ mod lending;
 mod ordered;
 mod read;
 mod restore;
+mod script_cache;
+mod scripts;
 mod snapshot;
 mod transaction;
 mod usage;
@@ -54,6 +56,7 @@ pub use capacity::{TYPES_VERSION, VERSION, supported_settings};
 pub(crate) use events::{EVENTS, Event, Events};
 use history::History;
 pub use restore::{Restore, RestoreError};
+use script_cache::ScriptCache;
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
 pub(crate) use write::{NEEDS_UPGRADE, OUT_OF_MEMORY, REVOKED};
@@ -156,6 +159,9 @@ pub struct KvMachine {
     policy: Arc<Policy>,
     keyspace: Keyspace,
     history: History,
+    scripts: ScriptCache,
+    /// Once this node has compiled a script.
+    engine: Option<lua::Engine>,
     /// The events of the entry that is being applied, if somebody listens.
     events: Option<Events>,
     sessions: Sessions,
@@ -195,6 +201,8 @@ impl KvMachine {
             policy: Arc::default(),
             keyspace: Keyspace::new(bytes / CELL_BYTES)?,
             history: History::default(),
+            scripts: ScriptCache::default(),
+            engine: None,
             events: None,
             sessions: Sessions::default(),
             counters: Counters::default(),
@@ -427,7 +435,7 @@ impl KvMachine {
     /// A fingerprint of the whole state, equal on all nodes that have applied the same entries. This reads
     /// all data.
     pub fn digest(&self) -> u64 {
-        self.sessions.fingerprint().with_state(self.keyspace.digest())
+        self.sessions.fingerprint().with_state(self.keyspace.digest() ^ self.scripts.fingerprint())
     }
 
     /// Checks all invariants.

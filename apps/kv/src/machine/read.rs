@@ -46,6 +46,7 @@ impl Read {
             Read::Lcs(_) => limits::KV_KEYS_LISTED_MAX,
             Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => keys.len(),
             Read::Scan(scan) => scan.count,
+            Read::HasScripts(names) => 4 * names.len(),
             Read::Keys(_) => limits::KV_KEYS_LISTED_MAX,
         }
     }
@@ -97,7 +98,8 @@ impl KvMachine {
             Read::Type(key) => {
                 Reply::Simple(name_of(self.visible(key).map(|it| self.kind(it)))).into()
             }
-            Read::Keys(pattern) => self.keys(pattern),
+            Read::Keys(pattern) => self.keys(pattern, limits::KV_PATTERN_STEPS_MAX),
+            Read::HasScripts(names) => self.scripts.has_each(names).into(),
             Read::Scan(scan) => self.scan(scan),
             Read::DbSize => Reply::count(self.len()).into(),
             // The service remembers the keys of its client.
@@ -226,7 +228,7 @@ impl KvMachine {
         self.keyspace.items(bucket).filter(|item| cells.deadline_ms(*item) > self.clock_ms())
     }
 
-    fn keys(&mut self, pattern: &[u8]) -> Answer {
+    pub(super) fn keys(&mut self, pattern: &[u8], steps_max: u64) -> Answer {
         if self.len() > limits::KV_KEYS_LISTED_MAX {
             let text = format!(
                 "ERR KEYS lists at most {} keys and there are {}: use SCAN",
@@ -235,7 +237,7 @@ impl KvMachine {
             );
             return Reply::Error(Bytes::from(text)).into();
         }
-        let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
+        let mut matcher = Matcher::new(steps_max);
         let (mut found, mut key, mut next) = (Vec::new(), Vec::new(), 0);
         while let Some(bucket) = self.keyspace.table().next_used(next) {
             for item in self.items_in(bucket) {

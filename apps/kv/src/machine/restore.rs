@@ -16,10 +16,12 @@ use siphasher::sip::SipHasher24;
 
 use super::Settings;
 use super::history::History;
+use super::script_cache::ScriptCache;
 use super::snapshot::{
     CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, ORDER, ORDERED_ITEM,
-    SECOND_RELEASE, SECTION, SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS,
-    SECTION_STORE, SESSION, SETTINGS, STATE, States, TYPED_ITEM, VERSION, head_bytes,
+    SCRIPT, SECOND_RELEASE, SECTION, SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS,
+    SECTION_SESSIONS, SECTION_STORE, SESSION, SETTINGS, STATE, States, TYPED_ITEM, VERSION,
+    head_bytes,
 };
 use super::{KvMachine, Restored};
 
@@ -96,6 +98,7 @@ pub struct Restore {
     pub(super) settings: Settings,
     pub(super) sessions: Sessions,
     history: History,
+    scripts: ScriptCache,
     configuration: Bytes,
     /// The states of other state machines with their IDs. Invariant: at most [`STATES_MAX_BYTES`] in total.
     states: Vec<(u16, Vec<u8>)>,
@@ -227,6 +230,12 @@ impl Restore {
                 let Some(keyspace) = keyspace else { return Ok(()) };
                 keyspace.restore_order(&mut reader, self.applied)?;
                 Ok(reader.finish()?)
+            }
+            (Expected::Contents(SECTION_STORE), SCRIPT) if self.version == VERSION => {
+                let is_loaded = reader.bool()?;
+                let source = reader.rest();
+                self.scripts.insert(lua::digest(source), source, is_loaded);
+                Ok(())
             }
             (Expected::Contents(_), END) => {
                 keyspace.as_mut().map_or(Ok(()), |it| it.complete_history())?;
@@ -440,6 +449,7 @@ impl KvMachine {
         self.applied = applied;
         self.settings = restore.settings;
         self.history = core::mem::take(&mut restore.history);
+        self.scripts = core::mem::take(&mut restore.scripts);
         self.sessions = core::mem::take(&mut restore.sessions);
         let states = restore.take_states();
         self.restore = None;

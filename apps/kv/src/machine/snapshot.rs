@@ -16,6 +16,7 @@
 //!                  order 12  see `Keyspace::encode_order`          before the items
 //!                  typed item 13  kind:1, then as an item
 //!                  ordered item 14  kind:1  `Lineage`:40, then as an item
+//!                  script 15  is_loaded:1  source                  before the items, oldest first
 //! end       4  sessions:8  items:8                 once, last
 //! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error   6 nil array
 //! ```
@@ -62,6 +63,7 @@ pub(super) const HISTORY: u8 = 11;
 pub(super) const ORDER: u8 = 12;
 pub(super) const TYPED_ITEM: u8 = 13;
 pub(super) const ORDERED_ITEM: u8 = 14;
+pub(super) const SCRIPT: u8 = 15;
 
 pub(super) const SECTION_MEMBERS: u16 = 1;
 pub(super) const SECTION_CLOCK: u16 = 2;
@@ -148,6 +150,11 @@ impl KvMachine {
             section(&mut bytes, SECTION_STORE);
             record(&mut bytes, HISTORY, |writer| self.history.encode(writer));
         }
+        for script in self.scripts.all() {
+            record(&mut bytes, SCRIPT, |writer| {
+                _ = writer.bool(script.is_loaded).bytes(&script.source)
+            });
+        }
         if self.keyspace.has_order() {
             record(&mut bytes, ORDER, |writer| self.keyspace.encode_order(writer));
         }
@@ -170,7 +177,8 @@ impl KvMachine {
 
     fn write_heads(&self, configuration: &[u8], bytes: &mut Vec<u8>) {
         record(bytes, HEAD, |writer| {
-            let version = if self.keyspace.is_plain() { SECOND_RELEASE } else { VERSION };
+            let is_plain = self.keyspace.is_plain() && self.scripts.all().is_empty();
+            let version = if is_plain { SECOND_RELEASE } else { VERSION };
             writer.u8(version).log_index(self.applied);
         });
         section(bytes, SECTION_MEMBERS);

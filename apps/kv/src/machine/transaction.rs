@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use acl::Grant;
 use base::limits;
 use bytes::Bytes;
 use keyspace::ENTRY_CELLS_MAX;
@@ -16,7 +17,7 @@ pub(super) const TOO_LARGE: Reply =
     Reply::error("ERR too much data is changed at once, about 1 MiB: divide it into several parts");
 const TOO_COSTLY: Reply =
     Reply::error("ERR the transaction is too much work at once: divide it into several");
-const REPLY_TOO_LONG: Reply = Reply::error(
+pub(super) const REPLY_TOO_LONG: Reply = Reply::error(
     "ERR the replies of a transaction have at most 2 MiB: the command was executed, but its reply is missing",
 );
 const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
@@ -24,6 +25,8 @@ const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a tra
 const BYTES_PER_LOOKUP: usize = 512;
 /// The same for searching a collection.
 const COLLECTION_BYTES_PER_LOOKUP: usize = 256;
+/// Compiling a script may take all of its steps.
+const LOAD_COST: usize = limits::KV_TRANSACTION_COST_MAX / 10;
 /// An entry may only set one table aside, so two flushes must cost too much.
 const FLUSH_COST: usize = limits::KV_TRANSACTION_COST_MAX / 2 + 1;
 
@@ -71,21 +74,21 @@ impl Needs {
 
 impl KvMachine {
     /// Executes all commands, unless a watched key has changed. The reply contains those of the commands.
-    pub(super) fn execute_all(&mut self, transaction: &Transaction) -> Reply {
+    pub(super) fn execute_all(&mut self, grant: Grant, transaction: &Transaction) -> Reply {
         if transaction.watched().any(|(key, mark)| self.watch_mark(key) != mark) {
             return Reply::NilArray;
         }
-        let mut replies = match self.admit(transaction) {
-            Ok(count) => Vec::with_capacity(count),
+        let (count, has_script) = match self.admit(transaction) {
+            Ok(found) => found,
             Err(refusal) => return refusal,
         };
-        let mut left = limits::KV_REPLY_MAX_BYTES;
+        if has_script {
+            return self.within_limits(grant, &mut |run| run.execute_all(transaction));
+        }
+        let (mut replies, mut left) = (Vec::with_capacity(count), limits::KV_REPLY_MAX_BYTES);
         for command in transaction.commands() {
             let answer = match command {
-                Ok(Command::Write(write)) => self.execute(&write),
-                Ok(Command::Read(read)) => self.read(&read, self.clock_ms()),
-                Ok(Command::Local(local)) => self.execute_local(local, replies.len()).into(),
-                Ok(Command::Service(_)) => NOT_ALLOWED.into(),
+                Ok(command) => self.execute_part(grant, command, Some(replies.len())),
                 Err(error) => error.reply().into(),
             };
             replies.push(self.resolve_within(answer, &mut left));
@@ -93,7 +96,22 @@ impl KvMachine {
         Reply::Array(replies)
     }
 
-    fn execute_local(&mut self, local: Local, position: usize) -> Reply {
+    /// Executes the command at a position of a transaction, or one of a script.
+    pub(super) fn execute_part(
+        &mut self,
+        grant: Grant,
+        command: Command,
+        position: Option<usize>,
+    ) -> Answer {
+        match command {
+            Command::Write(write) => self.execute(grant, &write),
+            Command::Read(read) => self.read(&read, self.clock_ms()),
+            Command::Local(local) => self.execute_local(local, position).into(),
+            Command::Service(_) => NOT_ALLOWED.into(),
+        }
+    }
+
+    fn execute_local(&mut self, local: Local, position: Option<usize>) -> Reply {
         match local {
             Local::Ping(None) => Reply::Simple("PONG"),
             Local::Ping(Some(text)) | Local::Echo(text) => Reply::Bulk(text),
@@ -110,7 +128,7 @@ impl KvMachine {
     }
 
     /// Turns an answer into a reply, if its keys and values have at most `left` bytes.
-    fn resolve_within(&mut self, answer: Answer, left: &mut usize) -> Reply {
+    pub(super) fn resolve_within(&mut self, answer: Answer, left: &mut usize) -> Reply {
         let field = match &answer {
             Answer::List(list) => list.field,
             Answer::Reply(_) | Answer::Value(_) => Field::Value,
@@ -124,9 +142,10 @@ impl KvMachine {
         self.resolve(answer)
     }
 
-    /// Checks that the transaction fits the memory and time of one entry. Returns its number of commands.
-    fn admit(&self, transaction: &Transaction) -> Result<usize, Reply> {
-        let (mut needs, mut count) = (Needs::default(), 0);
+    /// Checks that the transaction fits the memory and time of one entry. Returns its number of commands,
+    /// and whether it runs a script, whose needs only show when it does.
+    fn admit(&self, transaction: &Transaction) -> Result<(usize, bool), Reply> {
+        let (mut needs, mut count, mut has_script) = (Needs::default(), 0, false);
         for command in transaction.commands() {
             count += 1;
             if let Ok(
@@ -140,6 +159,8 @@ impl KvMachine {
                     needs.keys = Growths::new();
                     needs.cost += FLUSH_COST;
                 }
+                Ok(Command::Write(Write::Eval(_))) => has_script = true,
+                Ok(Command::Write(Write::LoadScript(_))) => needs.cost += LOAD_COST,
                 Ok(Command::Write(write)) => write.lengths(|key, source, length| {
                     needs.add_write(self, key, length(needs.longest(self, source)));
                 }),
@@ -153,7 +174,11 @@ impl KvMachine {
                 return Err(TOO_LARGE);
             }
         }
-        if needs.cost > limits::KV_TRANSACTION_COST_MAX { Err(TOO_COSTLY) } else { Ok(count) }
+        if needs.cost > limits::KV_TRANSACTION_COST_MAX {
+            Err(TOO_COSTLY)
+        } else {
+            Ok((count, has_script))
+        }
     }
 }
 

@@ -51,11 +51,11 @@ impl KvMachine {
     #[inline]
     pub(super) fn execute_granted(&mut self, grant: Grant, write: &Write) -> Answer {
         let is_allowed = self.policy.honours(grant);
-        if is_allowed { self.execute(write) } else { REVOKED.into() }
+        if is_allowed { self.execute(grant, write) } else { REVOKED.into() }
     }
 
     /// Executes a write at the current time of the cluster's clock.
-    pub(super) fn execute(&mut self, write: &Write) -> Answer {
+    pub(super) fn execute(&mut self, grant: Grant, write: &Write) -> Answer {
         if let Some(reply) = self.refusal_of(write) {
             return reply.into();
         }
@@ -104,7 +104,13 @@ impl KvMachine {
                 self.history.notifications = *classes;
                 Reply::Ok.into()
             }
-            Write::Transaction(transaction) => self.execute_all(transaction).into(),
+            Write::Transaction(transaction) => self.execute_all(grant, transaction).into(),
+            Write::Eval(call) => self.within_limits(grant, &mut |run| run.eval(call)).into(),
+            Write::LoadScript(source) => self.load_script(source).into(),
+            Write::FlushScripts => {
+                self.scripts = Default::default();
+                Reply::Ok.into()
+            }
             Write::MSetNx(pairs) => self.set_several_if_absent(pairs).into(),
             Write::DelIf { key, condition } => self.delete_if(key, condition).into(),
             Write::GetEx { key, expiry } => self.get_and_expire(key, *expiry),
@@ -152,6 +158,9 @@ impl KvMachine {
             | Write::Persist(_)
             | Write::Flush
             | Write::Notify(_)
+            | Write::Eval(_)
+            | Write::LoadScript(_)
+            | Write::FlushScripts
             | Write::Transaction(_)
             | Write::Collection(_)
             | Write::DelIf { .. }

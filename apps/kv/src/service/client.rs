@@ -370,7 +370,9 @@ impl Read {
     /// The memory of a read with many keys, in bytes.
     fn size_bytes(&self) -> usize {
         match self {
-            Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => size_of_words(keys),
+            Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) | Read::HasScripts(keys) => {
+                size_of_words(keys)
+            }
             Read::Collection(call) => size_of_words(&call.words),
             Read::Subscribe(change) => size_of_words(&change.names),
             _ => 0,

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::command::{self, Keys, OtherTables, Spec, TABLE};
+use crate::command::{self, Command, Keys, OtherTables, Spec, TABLE, Write};
 use crate::resp::Reply;
 
 /// Calls `add` with the command of each name, or with all commands if there are no names.
@@ -60,6 +60,11 @@ pub fn keys(words: &[Bytes], others: OtherTables) -> Reply {
     let Some(spec) = command::find(&words[0], others) else {
         return Reply::error("ERR Invalid command specified");
     };
+    if let Ok(Command::Write(Write::Eval(call))) = Command::parse(words)
+        && let Ok((keys, _)) = call.inputs()
+    {
+        return Reply::Array(keys.iter().cloned().map(Reply::Bulk).collect());
+    }
     // The key of `OBJECT` and `MEMORY` belongs to their subcommands, which the table does not list.
     let (first, last, step) = if matches!((spec.name, words.len()), ("object", 3) | ("memory", 3..))
     {

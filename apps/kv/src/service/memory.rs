@@ -91,7 +91,7 @@ impl KvService {
 
     /// Maximum memory for clients, in bytes.
     pub fn client_bytes_max(&self) -> usize {
-        self.memory.limits.buffers + self.memory.limits.values
+        self.buffers_max() + self.memory.limits.values
     }
 
     /// Leaves this much of the memory for commands and replies to others, in place of the previous amount.
@@ -112,8 +112,15 @@ impl KvService {
         self.relieve();
     }
 
+    /// The memory for commands and replies that scripts leave.
+    #[inline(always)]
+    fn buffers_max(&self) -> usize {
+        let left = self.memory.limits.buffers.saturating_sub(self.machine.script_bytes());
+        left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES)
+    }
+
     fn is_short_of_memory(&self) -> bool {
-        let ClientMemory { buffers, values, .. } = self.memory.limits;
+        let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
             || self.machine.owes_memory_of_replies()
@@ -121,7 +128,7 @@ impl KvService {
 
     /// Whether less than `spare` bytes are left.
     fn is_out_of_memory(&self, spare: usize) -> bool {
-        let ClientMemory { buffers, values, .. } = self.memory.limits;
+        let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
         self.buffered_bytes + spare > buffers || self.machine.orphan_bytes() + spare > values
     }
 

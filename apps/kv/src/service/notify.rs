@@ -35,7 +35,9 @@ impl KvService {
             let (channel, text) =
                 (Bytes::copy_from_slice(&message.channel), Bytes::copy_from_slice(&message.text));
             let receivers = self.deliver(&channel, &text);
-            if let Outcome::Executed(Answer::Reply(Reply::Array(replies))) = outcome {
+            if let Outcome::Executed(Answer::Reply(Reply::Array(replies))) = outcome
+                && let Some(position) = position
+            {
                 replies[*position] = Reply::count(receivers);
             }
         }

@@ -4,6 +4,7 @@ mod collections;
 mod crowds;
 mod long_commands;
 mod notifications;
+mod scripts;
 mod transcripts;
 
 use std::collections::BTreeMap;

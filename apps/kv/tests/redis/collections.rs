@@ -1,4 +1,4 @@
-//! The forms of commands for hashes, sorted sets and lists.
+//! The forms of commands for hashes, sorted sets, lists and scripts.
 
 pub const FORMS: &[&str] = &[
     "HSET hash name value",
@@ -56,6 +56,24 @@ pub const FORMS: &[&str] = &[
     "ZRANGE tied edge edge BYLEX",
     "ZRANGEBYLEX tied edge edge LIMIT at at",
     "ZREVRANGEBYLEX tied edge edge",
+    "EVAL script 1 key value",
+    "EVAL script 1 key value",
+    "EVAL script at key",
+    "EVAL_RO script 1 key value",
+    "EVAL call 0 HGETALL hash",
+    "EVAL call 0 HINCRBY hash name integer",
+    "EVAL call 0 ZRANGE zset at at WITHSCORES",
+    "EVAL call 0 ZMSCORE zset name name",
+    "EVAL call 0 ZPOPMIN zset",
+    "EVAL call 0 TYPE key",
+    "EVAL call 0 NOSUCH",
+    "EVAL call 0 MULTI",
+    "EVALSHA digest 0",
+    "SCRIPT LOAD script",
+    "SCRIPT EXISTS digest digest",
+    "SCRIPT FLUSH SYNC",
+    "SCRIPT KILL",
+    "COMMAND GETKEYS EVAL script 1 key value",
     "SCAN 0 COUNT 1000 TYPE type",
 ];
 
@@ -74,6 +92,19 @@ pub fn choices(kind: &str) -> Option<&'static [&'static str]> {
         "edge" => &["-", "+", "[a", "(a", "[b", "(c", "[", "a"],
         "flag" => &["NX", "xx", "GT", "LT", "CH", "INCR"],
         "type" => &["string", "HASH", "zset", "list", "set"],
+        "call" => &["return redis.call(unpack(ARGV))", "return redis.pcall(unpack(ARGV))"],
+        "script" => &[
+            "return 1",
+            "return (",
+            "return {KEYS[1], ARGV[1]}",
+            "redis.call('set', KEYS[1], ARGV[1]) return redis.call('incr', KEYS[1])",
+            "if redis.call('get', KEYS[1]) then return redis.call('del', KEYS[1]) end",
+        ],
+        "digest" => &[
+            "e0e1f9fabfc9d4800c877a703b823ac0578ff8db",
+            "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB",
+            "0000000000000000000000000000000000000000",
+        ],
         _ => return None,
     })
 }

@@ -119,6 +119,7 @@ const INEXACT: &[&str] = &[
     "COMMAND",
     "CONFIG",
     "FLOAT",
+    "FLUSH",
     "GETEX",
     "KEYS",
     "LCS",

@@ -27,6 +27,7 @@ pub trait Peer {
                 assert!(!matches!(self.receive(connection), Reply::Error(_)), "{line}");
             }
         }
+        assert!(!matches!(self.execute(&["SCRIPT".into(), "FLUSH".into()]), Reply::Error(_)));
     }
 
     fn execute(&mut self, words: &[Bytes]) -> Reply {

@@ -55,7 +55,8 @@ impl Node {
         while let Some(refusal) = self.state.serving_mut().and_then(|kv| kv.poll_refusal()) {
             self.note_refusal(&refusal, now);
         }
-        let bytes_max = self.about.memory.session_bytes_max(self.state.lent_bytes());
+        let lent = self.state.lent_bytes() + self.state.machine().script_bytes();
+        let bytes_max = self.about.memory.session_bytes_max(lent);
         self.state.lend_session_memory(self.clients.limit_sessions(bytes_max));
         let peek = &mut |datagram: &_| {
             self.routed.iter_mut().for_each(|it| it.handle_datagram(datagram, now))

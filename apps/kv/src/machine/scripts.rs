@@ -1,0 +1,281 @@
+//! Execution of scripts. Every node runs them, so nothing that a script sees, and no limit that ends it, may
+//! depend on the node.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use acl::{Denied, Grant};
+use base::limits;
+use bytes::Bytes;
+use keyspace::ENTRY_CELLS_MAX;
+use lua::{Exceeded, Host};
+
+use super::script_cache::CACHE_MAX_BYTES;
+use super::transaction::REPLY_TOO_LONG;
+use super::{KvMachine, OUT_OF_MEMORY};
+use crate::collections::{ELEMENTS_MAX, order};
+use crate::command::{Call, Command, Local, Read, Transaction, Write, find};
+use crate::resp::Reply;
+
+/// The engine, the command that it calls, and the cache with a copy in a snapshot and one in a restore.
+const HEAP_BYTES: usize =
+    lua::MEMORY_MAX_BYTES + lua::MESSAGE_MAX_BYTES + 3 * CACHE_MAX_BYTES + 128 * 1024;
+
+// What commands cost. These numbers decide which entries take effect, so a change needs a cluster version.
+/// For each word of a command, which may be a key to look up.
+const WORD_STEPS: usize = 80;
+/// Words may stay on the heap as events and messages, so they cost more than values.
+const WORD_BYTES_PER_STEP: usize = 2;
+const COPIED_BYTES_PER_STEP: usize = 8;
+/// For following the cells of a value.
+const SKIPPED_BYTES_PER_STEP: usize = 32;
+/// A collection is charged as if it had an element in every 32 bytes.
+const ELEMENT_STEPS: usize = 8;
+/// For each key that `KEYS` visits.
+const LISTED_STEPS: usize = 24;
+/// For each `KEYS`, which may compare so many bytes with its pattern.
+const PATTERN_STEPS: usize = 100_000;
+
+const NO_SCRIPT: Reply = Reply::error("NOSCRIPT No matching script. Please use EVAL.");
+const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
+const ARITY: Reply = Reply::error("ERR Wrong number of args calling Redis command from script");
+const NOT_ALLOWED: Reply = Reply::error("ERR This Redis command is not allowed from script");
+const READ_ONLY: Reply = Reply::error("ERR Write commands are not allowed from read-only scripts.");
+const TOO_LARGE: Exceeded =
+    Exceeded("ERR the script writes more than about 1 MiB; nothing was changed");
+const FULL: Exceeded = Exceeded("OOM");
+const IRREVERSIBLE: Exceeded = Exceeded(
+    "ERR a transaction with a script cannot have FLUSHALL, CONFIG SET or SCRIPT FLUSH; nothing was changed",
+);
+
+impl KvMachine {
+    /// The memory that scripts need on the heap, in bytes; 0 until they are used.
+    #[inline(always)]
+    pub fn script_bytes(&self) -> usize {
+        if self.engine.is_none() && self.scripts.all().is_empty() { 0 } else { HEAP_BYTES }
+    }
+
+    #[inline(never)]
+    pub(super) fn load_script(&mut self, source: &[u8]) -> Reply {
+        if let Err(error) = self.engine.get_or_insert_default().check(source) {
+            return error;
+        }
+        let (digest, mut name) = (lua::digest(source), [0; 40]);
+        self.scripts.insert(digest, source, true);
+        hex::encode_to_slice(digest, &mut name).expect("a byte has two digits");
+        Reply::Bulk(Bytes::copy_from_slice(&name))
+    }
+
+    /// Executes the scripts of an entry. If they exceed a limit, no key changes and nothing is published.
+    #[inline(never)]
+    pub(super) fn within_limits(
+        &mut self,
+        grant: Grant,
+        execute: &mut dyn FnMut(&mut Run<'_>) -> Result<Reply, Exceeded>,
+    ) -> Reply {
+        let events = self.events.clone();
+        self.keyspace.begin_undo();
+        match execute(&mut Run { machine: self, grant, steps: lua::STEPS_MAX, is_read_only: false })
+        {
+            Ok(reply) => {
+                self.keyspace.end_undo();
+                reply
+            }
+            Err(limit) => {
+                self.keyspace.roll_back();
+                self.events = events;
+                if limit == FULL { OUT_OF_MEMORY } else { Reply::error(limit.0) }
+            }
+        }
+    }
+
+    /// The steps of a command, beside those for its words and for the values that it writes.
+    fn steps_of(&self, command: &Command) -> usize {
+        let length = |key: &Bytes| self.length_with(key, 0);
+        match command {
+            Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)) => {
+                let bytes = length(call.key());
+                let matching = if call.name().ends_with("scan") { 4 * bytes } else { 0 };
+                bytes / COPIED_BYTES_PER_STEP
+                    + (bytes / 32).min(ELEMENTS_MAX) * ELEMENT_STEPS
+                    + matching
+            }
+            Command::Read(Read::GetRange(key, _) | Read::GetBit(key, _)) => {
+                length(key) / SKIPPED_BYTES_PER_STEP
+            }
+            Command::Read(Read::BitCount(key, _)) => length(key),
+            Command::Read(Read::BitPos(sought)) => length(&sought.key),
+            Command::Read(Read::Lcs(lcs)) => {
+                (length(&lcs.keys[0]) + 1) * (length(&lcs.keys[1]) + 1)
+            }
+            Command::Read(Read::Keys(_)) => self.len() * LISTED_STEPS + PATTERN_STEPS,
+            _ => 0,
+        }
+    }
+
+    /// `KEYS` in byte order. The order of the table differs between nodes.
+    fn sorted_keys(&mut self, pattern: &[u8]) -> Reply {
+        let answer = self.keys(pattern, (self.len() * LISTED_STEPS + PATTERN_STEPS) as u64);
+        let mut reply = self.resolve_within(answer, &mut { lua::MEMORY_MAX_BYTES });
+        if let Reply::Array(keys) = &mut reply {
+            let key = |at: usize| if let Reply::Bulk(key) = &keys[at] { &key[..] } else { &[] };
+            let places = order(keys.len(), &|one, other| key(one).cmp(key(other)));
+            *keys = places.iter().map(|at| mem::replace(&mut keys[*at], Reply::Nil)).collect();
+        }
+        reply
+    }
+}
+
+/// The execution of one entry.
+pub(super) struct Run<'a> {
+    machine: &'a mut KvMachine,
+    grant: Grant,
+    /// What is left. While a script runs, its own steps are not subtracted yet.
+    steps: u32,
+    is_read_only: bool,
+}
+
+impl Run<'_> {
+    pub(super) fn eval(&mut self, call: &Call) -> Result<Reply, Exceeded> {
+        let (is_cached, given) = (call.name().starts_with("evalsha"), &call.words[1]);
+        let source = if is_cached { self.machine.scripts.get(given) } else { Some(given) };
+        let Some(source) = source.cloned() else { return Ok(NO_SCRIPT) };
+        let (keys, arguments) = call.inputs().unwrap_or_default();
+        self.is_read_only = call.name().ends_with("_ro") || lua::is_read_only(&source);
+        // The scripts of a transaction get different random numbers.
+        let (seed, mut steps) = (self.machine.applied.0 << 20 ^ u64::from(self.steps), self.steps);
+        let mut engine = self.machine.engine.take().unwrap_or_default();
+        let result = engine.run(&source, keys, arguments, seed, &mut steps, self);
+        (self.machine.engine, self.steps) = (Some(engine), steps);
+        let reply = result?;
+        let is_malformed =
+            matches!(&reply, Reply::Error(text) if text.starts_with(b"ERR Error compiling"));
+        if !is_cached && !is_malformed {
+            self.machine.scripts.insert(lua::digest(&source), &source, false);
+        }
+        Ok(reply)
+    }
+
+    /// Executes a transaction. What its other commands need depends on its scripts, so they count too.
+    pub(super) fn execute_all(&mut self, transaction: &Transaction) -> Result<Reply, Exceeded> {
+        let (mut replies, mut left) = (Vec::new(), limits::KV_REPLY_MAX_BYTES);
+        for words in transaction.words() {
+            self.charge_words(&words)?;
+            let answer = match Command::parse(&words) {
+                Ok(Command::Write(Write::Eval(call))) => self.eval(&call)?.into(),
+                Ok(Command::Write(Write::Flush | Write::Notify(_) | Write::FlushScripts)) => {
+                    return Err(IRREVERSIBLE);
+                }
+                Ok(command) => {
+                    self.admit(&command)?;
+                    self.machine.execute_part(self.grant, command, Some(replies.len()))
+                }
+                Err(error) => error.reply().into(),
+            };
+            replies.push(self.machine.resolve_within(answer, &mut left));
+        }
+        Ok(Reply::Array(replies))
+    }
+
+    fn charge(&mut self, steps: usize) -> Result<(), Exceeded> {
+        self.steps = (self.steps as usize).checked_sub(steps).ok_or(Exceeded::STEPS)? as u32;
+        Ok(())
+    }
+
+    fn charge_words(&mut self, words: &[Bytes]) -> Result<(), Exceeded> {
+        self.charge(words.iter().map(|word| WORD_STEPS + word.len() / WORD_BYTES_PER_STEP).sum())
+    }
+
+    /// Checks that there are steps and cells for a command. No cell is freed while writes can be undone.
+    fn admit(&mut self, command: &Command) -> Result<(), Exceeded> {
+        let machine = &*self.machine;
+        let (mut steps, mut cells) = (machine.steps_of(command), machine.keyspace.undo_cells());
+        if let Command::Write(write) = command {
+            write.lengths(|key, source, length| {
+                let bytes = length(machine.length_with(source, 0));
+                steps += bytes / COPIED_BYTES_PER_STEP;
+                cells += machine.keyspace.item_cells(key.len(), bytes);
+            });
+        }
+        if cells > ENTRY_CELLS_MAX { Err(TOO_LARGE) } else { self.charge(steps) }
+    }
+
+    /// The command of a script, if it may call it.
+    fn parse(&self, words: &[Bytes]) -> Result<Command, Reply> {
+        let spec = words.first().and_then(|name| find(name, &[])).ok_or(UNKNOWN)?;
+        if !spec.accepts(words.len()) {
+            return Err(ARITY);
+        }
+        let command = Command::parse_as(Some(spec), words).map_err(|error| error.reply())?;
+        if !is_for_scripts(&command) {
+            return Err(NOT_ALLOWED);
+        }
+        let caller = self.machine.policy.caller(self.grant.login).ok_or(super::REVOKED)?;
+        caller.check(&command.permission(spec)).map_err(denial)?;
+        if !caller.has(|rights| command.check(rights, true).is_ok()) {
+            let is_message = matches!(command, Command::Local(_));
+            return Err(denial(if is_message { Denied::Channel } else { Denied::Key }));
+        }
+        let has_effect = matches!(command, Command::Write(_) | Command::Local(Local::Publish(_)));
+        if has_effect && self.is_read_only { Err(READ_ONLY) } else { Ok(command) }
+    }
+
+    fn execute(&mut self, command: Command) -> Result<Reply, Exceeded> {
+        self.admit(&command)?;
+        let reply = if let Command::Read(Read::Keys(pattern)) = &command {
+            self.machine.sorted_keys(pattern)
+        } else {
+            let answer = self.machine.execute_part(self.grant, command, None);
+            self.machine.resolve_within(answer, &mut { lua::MEMORY_MAX_BYTES })
+        };
+        match reply {
+            reply if reply == OUT_OF_MEMORY => Err(FULL),
+            reply if reply == REPLY_TOO_LONG => Err(Exceeded::MEMORY),
+            reply => self.charge(data_bytes(&reply) / COPIED_BYTES_PER_STEP).map(|()| reply),
+        }
+    }
+}
+
+impl Host for Run<'_> {
+    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
+        let before = self.steps;
+        self.charge_words(words)?;
+        let reply = self.parse(words).map_or_else(Ok, |command| self.execute(command))?;
+        Ok((reply, before - self.steps))
+    }
+}
+
+/// Whether a command has the same result on all nodes, and can be undone.
+fn is_for_scripts(command: &Command) -> bool {
+    match command {
+        Command::Write(write) => !matches!(
+            write,
+            Write::Flush
+                | Write::Notify(_)
+                | Write::Eval(_)
+                | Write::LoadScript(_)
+                | Write::FlushScripts
+        ),
+        Command::Read(read) => {
+            !matches!(read, Read::Scan(_) | Read::RandomKey | Read::Watch(_) | Read::HasScripts(_))
+        }
+        Command::Local(local) => {
+            matches!(local, Local::Ping(_) | Local::Echo(_) | Local::Select | Local::Publish(_))
+        }
+        Command::Service(_) => false,
+    }
+}
+
+fn denial(denied: Denied) -> Reply {
+    Reply::Error(alloc::format!("NOPERM {denied}").into())
+}
+
+fn data_bytes(reply: &Reply) -> usize {
+    match reply {
+        Reply::Bulk(data) => data.len(),
+        Reply::Array(parts) | Reply::Map(parts) | Reply::Pairs(parts) => {
+            parts.iter().map(data_bytes).sum()
+        }
+        _ => 0,
+    }
+}
