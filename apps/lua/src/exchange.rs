@@ -91,7 +91,7 @@ impl<'a> Exchange<'a> {
 
 /// The reply for `{ok = text}`. A [`Reply`] has only fixed status texts, so others become data.
 pub(crate) fn status(text: &[u8]) -> Reply {
-    const KNOWN: [&str; 5] = ["PONG", "none", "string", "hash", "zset"];
+    const KNOWN: [&str; 6] = ["PONG", "none", "string", "hash", "zset", "list"];
     match KNOWN.iter().find(|known| known.as_bytes() == text) {
         Some(known) => Reply::Simple(known),
         None if text == b"OK" => Reply::Ok,
