@@ -119,6 +119,11 @@ impl Rights {
         self.has_keys(access, |pattern| pattern.matches(key))
     }
 
+    /// The same for every key with a prefix.
+    pub fn allow_prefix(&self, prefix: &[u8], access: Access) -> bool {
+        self.has_keys(access, |pattern| pattern.is_prefix && pattern.matches(prefix))
+    }
+
     /// The same for every key.
     pub fn allow_all_keys(&self, access: Access) -> bool {
         self.has_keys(access, |pattern| *pattern == Pattern::ALL)

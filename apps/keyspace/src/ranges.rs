@@ -1,5 +1,7 @@
 //! Reads an ordered keyspace by ranges of keys, at any revision that is in memory.
 
+use core::cmp::Ordering;
+
 use super::cells::{CellId, Cells};
 use super::extension::Link;
 use super::keyspace::Keyspace;
@@ -12,6 +14,35 @@ pub enum Keys<'a> {
     One(&'a [u8]),
     /// From the first one up to the second, which is not included, or else up to the end.
     Range(&'a [u8], Option<&'a [u8]>),
+}
+
+impl<'a> Keys<'a> {
+    /// Every key.
+    pub const ALL: Keys<'static> = Keys::Range(&[], None);
+
+    /// Whether they include the key that a function compares with others.
+    pub fn include(self, compare: &dyn Fn(&[u8]) -> Ordering) -> bool {
+        match self {
+            Keys::One(key) => compare(key).is_eq(),
+            Keys::Range(start, end) => {
+                compare(start).is_ge() && end.is_none_or(|end| compare(end).is_lt())
+            }
+        }
+    }
+
+    /// A prefix that they all have.
+    pub fn prefix(self) -> &'a [u8] {
+        match self {
+            Keys::One(key) => key,
+            Keys::Range(_, None) => &[],
+            Keys::Range(start, Some(end)) => {
+                let shared = start.iter().zip(end).take_while(|(one, other)| one == other).count();
+                // All keys from "ab" up to "ac" begin with "ab".
+                let next = start.get(shared).and_then(|byte| byte.checked_add(1));
+                &start[..shared + usize::from(next.is_some_and(|next| end[shared..] == [next]))]
+            }
+        }
+    }
 }
 
 /// The iterator returned by [`Keyspace::scan`].

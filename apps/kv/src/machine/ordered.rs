@@ -50,7 +50,7 @@ impl KvMachine {
 
     /// Creates or renews a lease that lasts `ttl` seconds. The caller has checked the limits.
     pub fn put_lease(&mut self, id: u64, ttl: u64) {
-        self.keyspace.put_lease(id, ttl, self.clock_ms().saturating_add(ttl * 1000));
+        self.keyspace.put_lease(id, ttl, self.clock_ms().saturating_add(ttl.saturating_mul(1000)));
     }
 
     /// Deletes a key, or a lease with its keys.

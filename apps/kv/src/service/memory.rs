@@ -140,6 +140,13 @@ impl KvService {
         client.kept_bytes = client.kept_bytes + after - before;
     }
 
+    /// Reports a change in what another front end keeps for a client while that may be idle, in bytes.
+    pub fn handle_kept(&mut self, id: ClientId, before: usize, after: usize) {
+        if self.clients.get(&id).is_some() {
+            self.keep(id, before, after);
+        }
+    }
+
     /// Whether [`submit`](Self::submit) would accept the client's next command now.
     pub fn wants_input(&self, client: ClientId) -> bool {
         self.clients.get(&client).is_some_and(|client| {

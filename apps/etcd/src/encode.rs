@@ -1,0 +1,140 @@
+//! Writes parts of responses, and tells their lengths beforehand. As in etcd, defaults are left out.
+
+use alloc::vec::Vec;
+
+use etcdapi::{event, key_value, watch_response};
+use keyspace::{CellId, Change, Metadata};
+use kv::KvMachine;
+use protobuf::{DELIMITED, Encoder, short_tag};
+
+/// The field that has the header of every response.
+pub(crate) const HEADER: u8 = etcdapi::range_response::HEADER;
+const DELETE: u64 = 1;
+
+#[inline(never)]
+pub(crate) fn numbers(out: &mut Vec<u8>, fields: &[(u8, u64)]) {
+    for &(field, number) in fields.iter().filter(|it| it.1 != 0) {
+        Encoder(out).integer(field, number);
+    }
+}
+
+/// A message of numbers.
+#[inline(never)]
+pub(crate) fn nested(out: &mut Vec<u8>, field: u8, fields: &[(u8, u64)]) {
+    let start = Encoder(out).open(field);
+    numbers(out, fields);
+    Encoder(out).close(start);
+}
+
+/// Begins a delimited field whose number is below 16.
+#[inline(never)]
+pub(crate) fn begin(out: &mut Vec<u8>, field: u8, length: usize) {
+    if length > 0 {
+        out.reserve(delimited_bytes(length));
+        Encoder(out).array([short_tag(field, DELIMITED)]).varint(length as u64);
+    }
+}
+
+fn number_bytes(number: u64) -> usize {
+    number.checked_ilog2().map_or(0, |bits| 2 + bits as usize / 7)
+}
+
+fn delimited_bytes(length: usize) -> usize {
+    number_bytes(length as u64) + length
+}
+
+/// A `KeyValue`.
+#[derive(Clone, Copy)]
+pub(crate) struct Pair {
+    pub(crate) item: CellId,
+    pub(crate) metadata: Metadata,
+    pub(crate) modified: u64,
+    key_bytes: usize,
+    value_bytes: usize,
+}
+
+impl Pair {
+    #[inline(never)]
+    pub(crate) fn of(machine: &KvMachine, item: CellId) -> Pair {
+        let cells = machine.keyspace().cells();
+        let (metadata, modified) =
+            (cells.metadata(item).unwrap_or_default(), machine.revision_of(item));
+        let (key_bytes, value_bytes) = (cells.key_bytes(item), cells.value_bytes(item));
+        Pair { item, metadata, modified, key_bytes, value_bytes }
+    }
+
+    pub(crate) fn without_value(self) -> Pair {
+        Pair { value_bytes: 0, ..self }
+    }
+
+    fn numbers(&self) -> [(u8, u64); 4] {
+        use key_value::{CREATE_REVISION, LEASE, MOD_REVISION, VERSION};
+        let Metadata { created, version, lease } = self.metadata;
+        [
+            (CREATE_REVISION, created),
+            (MOD_REVISION, self.modified),
+            (VERSION, version),
+            (LEASE, lease),
+        ]
+    }
+
+    #[inline(never)]
+    fn content_bytes(&self) -> usize {
+        let numbers: usize = self.numbers().iter().map(|it| number_bytes(it.1)).sum();
+        numbers + delimited_bytes(self.key_bytes) + delimited_bytes(self.value_bytes)
+    }
+
+    /// What [`Pair::write`] appends.
+    pub(crate) fn bytes(&self) -> usize {
+        delimited_bytes(self.content_bytes())
+    }
+
+    #[inline(never)]
+    pub(crate) fn write(&self, machine: &KvMachine, field: u8, out: &mut Vec<u8>) {
+        let cells = machine.keyspace().cells();
+        begin(out, field, self.content_bytes());
+        begin(out, key_value::KEY, self.key_bytes);
+        cells.key(self.item).append_to(out);
+        numbers(out, &self.numbers());
+        begin(out, key_value::VALUE, self.value_bytes);
+        cells.value_part(self.item, 0, self.value_bytes).append_to(out);
+    }
+}
+
+/// An `Event`.
+pub(crate) struct Event {
+    kind: u64,
+    pair: Pair,
+    previous: Option<Pair>,
+}
+
+impl Event {
+    pub(crate) fn of(machine: &KvMachine, change: Change, wants_previous: bool) -> Event {
+        let pair = Pair::of(machine, change.item());
+        let previous = change.old.filter(|_| wants_previous).map(|old| Pair::of(machine, old));
+        if change.new.is_some() {
+            return Event { kind: 0, pair, previous };
+        }
+        let (metadata, modified) =
+            (Metadata::default(), change.revision(machine.keyspace().cells()));
+        Event { kind: DELETE, pair: Pair { metadata, modified, ..pair.without_value() }, previous }
+    }
+
+    fn content_bytes(&self) -> usize {
+        number_bytes(self.kind) + self.pair.bytes() + self.previous.map_or(0, |it| it.bytes())
+    }
+
+    /// What [`Event::write`] appends.
+    pub(crate) fn bytes(&self) -> usize {
+        delimited_bytes(self.content_bytes())
+    }
+
+    pub(crate) fn write(&self, machine: &KvMachine, out: &mut Vec<u8>) {
+        begin(out, watch_response::EVENTS, self.content_bytes());
+        numbers(out, &[(event::TYPE, self.kind)]);
+        self.pair.write(machine, event::KV, out);
+        if let Some(previous) = self.previous {
+            previous.write(machine, event::PREV_KV, out);
+        }
+    }
+}

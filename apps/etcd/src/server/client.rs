@@ -1,0 +1,150 @@
+//! A connection, and how its calls begin.
+
+use alloc::collections::VecDeque;
+
+use acl::{Caller, Denied, Policy, Refusal};
+use base::Instant;
+use etcdapi::{METHODS, Method};
+use grpc::{CallId, Connection, Event};
+use http1::RequestHead;
+use kv::KvService;
+use kv::service::ClientId;
+
+use super::calls::Calls;
+use super::host::{Host, Peer};
+use super::login::LastLogin;
+use super::maintenance;
+use crate::error::Error;
+
+/// What a connection and each of its calls take at rest. The store takes any more for a long command or
+/// reply, which must move when memory is short.
+const RESTING_BYTES: usize = 6 * 1024;
+const RESTING_CALL_BYTES: usize = 1024;
+
+pub(super) struct Client {
+    id: ClientId,
+    pub(super) connection: Connection,
+    pub(super) peer: Peer,
+    login: LastLogin,
+    /// Its calls with their numbers, ascending.
+    pub(super) calls: VecDeque<(CallId, u64)>,
+    pub(super) call_bytes: usize,
+    /// What the store has been told: the memory in transit, and that at rest.
+    pub(super) charged: (usize, usize),
+    pub(super) has_moved: bool,
+    pub(super) is_touched: bool,
+}
+
+impl Client {
+    pub(super) fn new(id: ClientId, peer: Peer) -> Client {
+        let (connection, login, calls) =
+            (Connection::new(&METHODS), LastLogin::default(), VecDeque::new());
+        Client {
+            id,
+            connection,
+            peer,
+            login,
+            calls,
+            call_bytes: 0,
+            charged: (0, 0),
+            has_moved: false,
+            is_touched: false,
+        }
+    }
+
+    fn position(&self, call: CallId) -> Option<usize> {
+        self.calls.binary_search_by_key(&call, |(id, _)| *id).ok()
+    }
+
+    pub(super) fn forget(&mut self, call: CallId) -> Option<u64> {
+        Some(self.calls.remove(self.position(call)?)?.1)
+    }
+
+    /// Handles what has happened on the connection. Returns whether that was anything.
+    pub(super) fn poll(
+        &mut self,
+        calls: &mut Calls,
+        policy: &Policy,
+        host: &mut dyn Host,
+        now: Instant,
+    ) -> bool {
+        let mut has_events = false;
+        while let Some(event) = self.connection.poll_event() {
+            has_events = true;
+            match event {
+                Event::Call { call, method, head, is_grpc } => {
+                    let method = Method::ALL[method];
+                    let name = if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" };
+                    let needs_leader = head.fields.get(name) == Some(b"true");
+                    match self.admit((method, is_grpc), &head, policy, host, now) {
+                        Ok(caller) => {
+                            self.calls.push_back((
+                                call,
+                                calls.begin((self.id, call), method, caller, needs_leader),
+                            ));
+                        }
+                        Err(error) => self.refuse(call, error, host),
+                    }
+                }
+                Event::Page { call, head } => {
+                    let (status, kind, text) = maintenance::page(&head, &host.facts());
+                    self.connection.respond(call, status, kind, text.as_bytes());
+                }
+                Event::Readable(call) | Event::Writable(call) => {
+                    self.position(call).and_then(|at| calls.wake(self.calls[at].1));
+                }
+                Event::Cancelled(call) => {
+                    if let Some(call) = self.forget(call).and_then(|number| calls.wake(number)) {
+                        (self.call_bytes, call.client) = (self.call_bytes - call.bytes, None);
+                    }
+                }
+            }
+        }
+        has_events
+    }
+
+    fn admit(
+        &mut self,
+        (method, is_grpc): (Method, bool),
+        head: &RequestHead,
+        policy: &Policy,
+        host: &mut dyn Host,
+        now: Instant,
+    ) -> Result<Caller, Error> {
+        // Any page can make a browser send JSON here, but never without this field.
+        Error::FromBrowser
+            .unless(is_grpc && !self.peer.is_encrypted || head.fields.get("origin").is_none())?;
+        Error::NeedsTls.unless(self.peer.is_encrypted || !policy.is_locked())?;
+        match method {
+            // Clients make these calls before they have a token. They use no right.
+            Method::Authenticate | Method::MemberList => Ok(Caller::SYSTEM),
+            _ => self.login.caller((self.peer, head), policy, host, now),
+        }
+    }
+
+    #[cold]
+    fn refuse(&mut self, call: CallId, error: Error, host: &mut dyn Host) {
+        self.connection.finish(call, Err(error.status()));
+        let reason = match error {
+            Error::NeedsTls => Denied::Clear,
+            Error::NoUser | Error::InvalidToken => Denied::Credential,
+            _ => return,
+        };
+        host.note_refusal(Refusal { user: "".into(), address: self.peer.address, reason });
+    }
+
+    /// Tells the store what the client takes of the memory for clients.
+    pub(super) fn charge(&mut self, kv: &mut KvService, now: Instant) {
+        if self.calls.is_empty() && self.calls.capacity() > 64 {
+            self.calls = VecDeque::new();
+        }
+        let bytes = self.connection.memory_bytes();
+        let resting = bytes.min(RESTING_BYTES + self.calls.len() * RESTING_CALL_BYTES);
+        let charged = (bytes - resting, size_of::<Client>() + resting + self.call_bytes);
+        let before = core::mem::replace(&mut self.charged, charged);
+        if core::mem::take(&mut self.has_moved) || before != charged {
+            kv.handle_kept(self.id, before.1, charged.1);
+            kv.handle_input_buffered(self.id, charged.0, now);
+        }
+    }
+}

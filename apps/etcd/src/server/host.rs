@@ -1,0 +1,62 @@
+//! What the server needs of its node.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+use acl::{Login, Refusal};
+use base::NodeId;
+use crypto::Digest;
+
+/// The node's settings, and the state of consensus.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts {
+    /// Not 0.
+    pub cluster: u64,
+    /// This node.
+    pub node: NodeId,
+    /// The leader, if this node knows one.
+    pub leader: Option<NodeId>,
+    /// The current term.
+    pub term: u64,
+    /// The hash of the cluster's token.
+    pub token: Option<Digest>,
+    /// Whether every client needs a user, even if `default` has no password.
+    pub needs_user: bool,
+    /// Whether the users are known to be out of date.
+    pub is_owner_only: bool,
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its number.
+    pub id: NodeId,
+    /// Where clients reach it. Some replace their own endpoints by this.
+    pub url: Option<String>,
+    /// Whether it does not vote yet.
+    pub is_learner: bool,
+}
+
+/// What a connection tells about its client.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Peer {
+    /// Its address.
+    pub address: Option<IpAddr>,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// That of its certificate.
+    pub fingerprint: Option<Digest>,
+}
+
+/// The node.
+pub trait Host {
+    /// The present facts.
+    fn facts(&self) -> Facts;
+    /// The present members.
+    fn members(&self) -> Vec<Member>;
+    /// A client acts as a user. While it makes calls, this is repeated every few seconds.
+    fn note_login(&mut self, peer: Peer, login: Login);
+    /// A call was refused.
+    fn note_refusal(&mut self, refusal: Refusal);
+}

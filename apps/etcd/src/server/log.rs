@@ -1,0 +1,131 @@
+//! What calls wait for in the replicated log: their writes, confirmations of reads, and the order of the keys.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use acl::Grant;
+use base::{Duration, Instant};
+use bytes::Bytes;
+use etcdapi::Method;
+use kv::KvService;
+use sessions::{Completion, PREFIX_BYTES, Ticket};
+
+use crate::error::Error;
+use crate::store;
+
+/// Our streams have this bit, and the number of a call. Calls do not wait for each other.
+pub(super) const STREAMS: u64 = 1 << 62;
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// The numbers of tickets.
+const WRITE: u64 = 0;
+const READ: u64 = 1;
+const ORDER: u64 = 2;
+
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) prefix: [u8; PREFIX_BYTES],
+    /// The calls that will share the next read.
+    pub(super) readers: Vec<u64>,
+    /// Those of the pending reads. The first one gives a read its stream.
+    reads: VecDeque<Vec<u64>>,
+    /// Whether a read has been confirmed. Until then, the node may have had later data before its restart.
+    pub(super) has_caught_up: bool,
+    /// The calls that try again when something has ended, or else at that time.
+    parked: Vec<u64>,
+    pub(super) retry_at: Option<Instant>,
+    /// Whether a write has been refused since then. Later ones must not overtake it for ever.
+    is_busy: bool,
+    is_ordering: bool,
+    /// When the last step of that has ended, and how.
+    pub(super) ordered: (Instant, Option<Error>),
+}
+
+impl Log {
+    /// Returns whether there was room.
+    pub(super) fn write(
+        &mut self,
+        kv: &mut KvService,
+        call: u64,
+        command: (Grant, Method, &[u8]),
+        now: Instant,
+    ) -> bool {
+        let number = if command.1 == store::ORDER { ORDER } else { WRITE };
+        if !self.is_busy {
+            let (ticket, draft) = (
+                Ticket { stream: STREAMS | call, number },
+                store::draft(command.0, command.1, command.2),
+            );
+            self.is_busy =
+                kv.propose(now, |log| log.submit_command(self.prefix, ticket, draft, now)).is_err();
+        }
+        if self.is_busy {
+            self.retry_at.get_or_insert(now + RETRY_AFTER);
+        }
+        !self.is_busy
+    }
+
+    /// Has the keys ordered, step by step.
+    pub(super) fn order(&mut self, kv: &mut KvService, now: Instant) {
+        if !self.is_ordering && !kv.machine().keyspace().is_ordered() {
+            self.is_ordering = self.write(kv, 0, (Grant::default(), store::ORDER, &[]), now);
+        }
+    }
+
+    pub(super) fn start_read(&mut self, kv: &mut KvService, now: Instant) {
+        let Some(first) = self.readers.first() else { return };
+        let ticket = Ticket { stream: STREAMS | first, number: READ };
+        match kv.propose(now, |log| log.submit_read(ticket, now)) {
+            Ok(()) => self.reads.push_back(core::mem::take(&mut self.readers)),
+            Err(_) => _ = self.retry_at.get_or_insert(now + RETRY_AFTER),
+        }
+    }
+
+    pub(super) fn park(&mut self, call: u64, now: Instant) {
+        self.parked.push(call);
+        self.retry_at.get_or_insert(now + RETRY_AFTER);
+    }
+
+    /// The parked calls, if it is time for them.
+    pub(super) fn unpark(&mut self, now: Instant) -> Vec<u64> {
+        if self.retry_at.take_if(|at| *at <= now).is_none() {
+            return Vec::new();
+        }
+        self.is_busy = false;
+        core::mem::take(&mut self.parked)
+    }
+
+    /// Passes a result to the calls that wait for it.
+    pub(super) fn complete(
+        &mut self,
+        (ticket, completion): (Ticket<u64>, Completion),
+        kv: &mut KvService,
+        now: Instant,
+        tell: &mut dyn FnMut(u64, Result<Bytes, Error>),
+    ) {
+        let result = match completion {
+            Completion::Applied(reply) => Ok(reply),
+            Completion::Readable => Ok(Bytes::new()),
+            Completion::Delegated(reply) => Err(Error::of_reply(&reply)),
+            Completion::Failed(error) => Err(error.into()),
+            Completion::ReadFailed => Err(Error::NoLeader),
+        };
+        self.retry_at = self.retry_at.map(|_| now);
+        let call = ticket.stream & !STREAMS;
+        match ticket.number {
+            WRITE => tell(call, result),
+            READ => {
+                self.has_caught_up |= result.is_ok();
+                let at = self.reads.iter().position(|calls| calls[0] == call);
+                for call in at.and_then(|at| self.reads.remove(at)).unwrap_or_default() {
+                    tell(call, result.clone());
+                }
+            }
+            _ => {
+                (self.is_ordering, self.ordered) = (false, (now, result.err()));
+                if self.ordered.1.is_none() {
+                    self.order(kv, now);
+                }
+            }
+        }
+    }
+}

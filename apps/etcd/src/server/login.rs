@@ -1,0 +1,96 @@
+//! Finds the user of a call.
+//!
+//! A token is the name and the password, as in HTTP's basic authentication. So every node knows it without a
+//! log entry, and it ends with the password.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use acl::{Caller, Login, Policy};
+use base::{Duration, Instant};
+use base64ct::{Base64, Encoding};
+use etcdapi::authenticate_request::{NAME, PASSWORD};
+use http1::RequestHead;
+
+use super::host::{Facts, Host, Peer};
+use crate::error::Error;
+use crate::request::Fields;
+
+const TOKEN_MAX_BYTES: usize = 1024;
+const REMEMBERED: Duration = Duration::from_secs(5);
+
+/// The last token of a connection, because checking it takes a hash.
+#[derive(Default)]
+pub(super) struct LastLogin(Option<(Vec<u8>, Caller, Instant)>);
+
+impl LastLogin {
+    pub(super) fn caller(
+        &mut self,
+        (peer, head): (Peer, &RequestHead),
+        policy: &Policy,
+        host: &mut dyn Host,
+        now: Instant,
+    ) -> Result<Caller, Error> {
+        let token = head
+            .fields
+            .get("token")
+            .or_else(|| head.fields.get("authorization"))
+            .unwrap_or_default();
+        if let Some((known, caller, until)) = &self.0
+            && known.iter().eq(token)
+            && caller.grant.revision == policy.revision()
+            && now < *until
+        {
+            return Ok(caller.clone());
+        }
+        let facts = host.facts();
+        let login = match token {
+            [] => {
+                let by_certificate =
+                    peer.fingerprint.and_then(|it| policy.authenticate_certificate(it));
+                by_certificate
+                    .or((!facts.needs_user).then_some(Login::ANONYMOUS))
+                    .ok_or(Error::NoUser)
+            }
+            _ => login_of(token, policy, facts.token).ok_or(Error::InvalidToken),
+        };
+        Error::NoLeader.unless(!facts.is_owner_only || login == Ok(Login::OWNER))?;
+        let caller = policy.caller(login?).ok_or(Error::NoUser)?;
+        host.note_login(peer, caller.grant.login);
+        self.0 = Some((token.into(), caller.clone(), now + REMEMBERED));
+        Ok(caller)
+    }
+}
+
+fn login_of(field: &[u8], policy: &Policy, owner: Option<crypto::Digest>) -> Option<Login> {
+    let token =
+        field.rsplit(|byte| *byte == b' ').next().filter(|_| field.len() <= TOKEN_MAX_BYTES)?;
+    policy.authenticate_bearer(token, owner).or_else(|| {
+        let text = Base64::decode_vec(str::from_utf8(token).ok()?).ok()?;
+        // A name can have a colon, too.
+        let mut colons = (0..text.len()).filter(|at| text[*at] == b':').take(8);
+        let login = colons.find_map(|at| policy.authenticate(&text[..at], &text[at + 1..], owner));
+        login.filter(|it| *it != Login::ANONYMOUS)
+    })
+}
+
+/// Whether clients can have users other than `default` and the owner.
+pub(super) fn is_enabled(policy: &Policy, facts: &Facts) -> bool {
+    policy.revision() > 0 || facts.needs_user
+}
+
+/// Returns the token for an `AuthenticateRequest`.
+pub(super) fn authenticate(
+    request: &Fields<'_>,
+    policy: &Policy,
+    facts: &Facts,
+) -> Result<String, Error> {
+    let (name, password) = (request.bytes(NAME), request.bytes(PASSWORD));
+    Error::TooLarge.unless(name.len() + password.len() < TOKEN_MAX_BYTES / 4 * 3)?;
+    match policy.authenticate(name, password, facts.token) {
+        None if is_enabled(policy, facts) => Err(Error::WrongPassword),
+        // Clients then go on without a token.
+        None | Some(Login::ANONYMOUS) => Err(Error::NoAuthentication),
+        Some(_) => Ok(Base64::encode_string(&[name, b":", password].concat())),
+    }
+}

@@ -1,0 +1,129 @@
+//! A range in key order that is too long for one turn, or for one buffer.
+//!
+//! A message begins with its length, so the keys are measured first, and then sent as the client reads them.
+//! Both passes read the same revision, whatever is written meanwhile.
+
+use alloc::vec::Vec;
+
+use etcdapi::range_response::{COUNT, KVS, MORE};
+use keyspace::{CellId, Keys};
+use kv::KvMachine;
+
+use super::turn::{STEP_BYTES, STEP_WORK, Stop, Turn};
+use crate::encode::numbers;
+use crate::error::Error;
+use crate::request::Range;
+
+pub(super) struct LongRange {
+    request: Vec<u8>,
+    pub(super) revision: u64,
+    /// The beginning of the response, until it is sent.
+    head: Option<Vec<u8>>,
+    /// The bound of the keys that this pass has yet to visit.
+    cursor: Option<Vec<u8>>,
+    /// The number of keys, if it is known without a pass.
+    known_count: Option<usize>,
+    count: usize,
+    /// The keys that pass the filters, and the length of those to be sent.
+    matches: usize,
+    bytes: usize,
+}
+
+impl LongRange {
+    pub(super) fn new(
+        turn: &Turn<'_>,
+        request: &[u8],
+        range: &Range<'_>,
+        revision: u64,
+    ) -> LongRange {
+        let (request, head) = (request.into(), Some(turn.header(turn.revision())));
+        let known_count = (revision == turn.revision())
+            .then(|| turn.machine().keyspace().count_present(range.keys));
+        LongRange {
+            request,
+            revision,
+            head,
+            cursor: None,
+            known_count,
+            count: 0,
+            matches: 0,
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.request.len() + 2 * base::limits::KEY_MAX_BYTES
+    }
+
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>) -> Result<(), Stop> {
+        Error::TooSlow.unless(self.revision >= turn.machine().keyspace().oldest_in_memory())?;
+        turn.await_room()?;
+        turn.work += STEP_WORK;
+        if self.head.is_some() { self.measure(turn) } else { self.send(turn) }?;
+        if self.head.is_none() && self.bytes == 0 { Ok(()) } else { Err(Stop::Again) }
+    }
+
+    fn measure(&mut self, turn: &mut Turn<'_>) -> Result<(), Error> {
+        let (machine, range) = (turn.kv.machine(), Range::decode(&self.request)?);
+        let mut is_enough = false;
+        step(machine, &range, self.revision, &mut self.cursor, &mut |item| {
+            self.count += 1;
+            if self.matches <= range.limit && range.admits(machine, item) {
+                self.bytes +=
+                    if self.matches < range.limit { range.pair(machine, item).bytes() } else { 0 };
+                self.matches += 1;
+            }
+            is_enough =
+                self.known_count.is_some() && (self.matches > range.limit || range.is_count_only);
+            is_enough
+        });
+        Error::TooMuchWork.unless(self.bytes < i32::MAX as usize)?;
+        if let Some(mut head) = self.head.take_if(|_| is_enough || self.cursor.is_none()) {
+            let count = self.known_count.unwrap_or(self.count) as u64;
+            numbers(&mut head, &[(MORE, (self.matches > range.limit).into()), (COUNT, count)]);
+            turn.connection.send_long(turn.call.id, &head, self.bytes);
+            self.cursor = None;
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, turn: &mut Turn<'_>) -> Result<(), Error> {
+        let (machine, range, mut out) =
+            (turn.kv.machine(), Range::decode(&self.request)?, Vec::new());
+        step(machine, &range, self.revision, &mut self.cursor, &mut |item| {
+            if range.admits(machine, item) {
+                range.pair(machine, item).write(machine, KVS, &mut out);
+            }
+            out.len() >= self.bytes.min(STEP_BYTES)
+        });
+        self.bytes -= out.len();
+        if !out.is_empty() {
+            turn.connection.send_part(turn.call.id, &out);
+        }
+        Ok(())
+    }
+}
+
+/// Visits some more keys, until `visit` returns true. After the last one, the cursor is `None` again.
+fn step(
+    machine: &KvMachine,
+    range: &Range<'_>,
+    revision: u64,
+    cursor: &mut Option<Vec<u8>>,
+    visit: &mut dyn FnMut(CellId) -> bool,
+) {
+    let bound = cursor.take();
+    let keys = match (range.keys, &bound) {
+        (Keys::Range(start, _), Some(end)) if range.is_descending => Keys::Range(start, Some(end)),
+        (Keys::Range(_, end), Some(start)) => Keys::Range(start, end),
+        (keys, _) => keys,
+    };
+    let mut scan = machine.keyspace().scan(keys, revision, range.is_descending);
+    while let Some(next) = scan.next() {
+        if next.item.is_some_and(&mut *visit) || scan.work >= STEP_WORK {
+            let cursor = cursor.insert(Vec::new());
+            machine.keyspace().cells().copy_key(next.key, cursor);
+            return cursor.extend((!range.is_descending).then_some(0));
+        }
+    }
+}

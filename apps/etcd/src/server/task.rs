@@ -1,0 +1,185 @@
+//! What a call does with a request.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use etcdapi::{Method, campaign_request};
+use keyspace::Keys;
+
+use super::election::{self, Candidate, Observer};
+use super::interests::Interests;
+use super::long_range::LongRange;
+use super::maintenance;
+use super::turn::{STEP_BYTES, STEP_WORK, Stop, Turn};
+use super::watches::Watches;
+use crate::error::Error;
+use crate::request::{Fields, Operation, Target};
+use crate::rights;
+use crate::store::queue::{self, Queue};
+use crate::store::{lease, split_reply, txn};
+
+pub(super) enum Task {
+    Receive,
+    Write(Vec<u8>),
+    Read {
+        request: Vec<u8>,
+        is_serializable: bool,
+    },
+    /// A request that needs no keys.
+    Maintain(Vec<u8>),
+    LongRange(Box<LongRange>),
+    Watch(Box<Watches>),
+    Campaign(Candidate),
+    Observe(Box<Observer>),
+    Done,
+}
+
+impl Task {
+    /// Goes on until the call is done or must stop.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>) -> Result<(), Stop> {
+        loop {
+            *self = match self {
+                Task::Receive if turn.call.method == Method::Watch => Task::Watch(Box::default()),
+                Task::Receive => match turn.connection.take_message(turn.call.id) {
+                    Some(request) => admit(turn, request)?,
+                    None if turn.connection.is_input_over(turn.call.id) => Task::Done,
+                    None => return Err(Stop::Later),
+                },
+                Task::Write(request) => write(turn, request)?,
+                Task::Read { request, is_serializable } => {
+                    turn.await_data(*is_serializable)?;
+                    read(turn, request)?
+                }
+                Task::Maintain(request) => return maintenance::answer(turn, request),
+                Task::LongRange(range) => return range.advance(turn),
+                Task::Watch(watches) => return watches.advance(turn),
+                Task::Campaign(candidate) => return candidate.advance(turn),
+                Task::Observe(observer) => return observer.advance(turn),
+                Task::Done => return Ok(()),
+            }
+        }
+    }
+
+    /// An interest has ended. Nothing up to this revision has concerned it.
+    pub(super) fn handle_change(&mut self, watch: u64, quiet: u64) {
+        match self {
+            Task::Watch(watches) => watches.handle_change(watch, quiet),
+            Task::Observe(observer) => observer.handle_change(quiet),
+            _ => {}
+        }
+    }
+
+    /// The revision after which it still has to read the history.
+    pub(super) fn lag(&self) -> Option<u64> {
+        match self {
+            Task::LongRange(range) => Some(range.revision),
+            Task::Watch(watches) => watches.lag(),
+            Task::Observe(observer) => observer.lag(),
+            _ => None,
+        }
+    }
+
+    pub(super) fn forget_interests(&self, call: u64, interests: &mut Interests) {
+        match self {
+            Task::Watch(watches) => watches.forget_interests(call, interests),
+            Task::Campaign(candidate) => candidate.forget_interests(call, interests),
+            Task::Observe(observer) => interests.remove(observer.interest(call)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Task::Receive | Task::Done => 0,
+            Task::Write(request) | Task::Read { request, .. } | Task::Maintain(request) => {
+                request.capacity()
+            }
+            Task::LongRange(range) => range.memory_bytes(),
+            Task::Watch(watches) => watches.memory_bytes(),
+            Task::Campaign(candidate) => candidate.memory_bytes(),
+            Task::Observe(observer) => observer.memory_bytes(),
+        }
+    }
+}
+
+/// Checks a request and the rights to it.
+fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
+    let (method, caller, mut is_serializable) = (turn.call.method, &turn.call.caller, false);
+    let (verdict, writes) = match method {
+        Method::Range | Method::Put | Method::DeleteRange | Method::Txn => {
+            let operation = Operation::decode(method, &request)?;
+            Error::DuplicateKey.unless(method != Method::Txn || !operation.has_duplicate())?;
+            is_serializable = operation.is_serializable();
+            (rights::to_run(caller, &operation), operation.may_write())
+        }
+        Method::Compact => (rights::to_delete(caller, Keys::ALL), true),
+        Method::LeaseGrant | Method::LeaseRevoke | Method::LeaseKeepAlive => {
+            (caller.check(&rights::SET), true)
+        }
+        Method::LeaseTimeToLive => (caller.check(&rights::GET), false),
+        Method::LeaseLeases => (rights::to_read(caller, Keys::ALL), false),
+        Method::Lock | Method::Campaign | Method::Leader | Method::Observe => {
+            let queue = Queue::named(Fields::of(&request).bytes(campaign_request::NAME))?;
+            let (keys, writes) = (queue.keys(), matches!(method, Method::Lock | Method::Campaign));
+            let to_write = rights::to_put(caller, keys).and(rights::to_delete(caller, keys));
+            (rights::to_read(caller, keys).and(if writes { to_write } else { Ok(()) }), writes)
+        }
+        Method::Unlock | Method::Proclaim | Method::Resign => {
+            let right = if method == Method::Proclaim { rights::to_put } else { rights::to_delete };
+            (right(caller, Keys::One(queue::key_of(method, &Fields::of(&request))?)), true)
+        }
+        _ => return Ok(Task::Maintain(request)),
+    };
+    turn.allow(verdict)?;
+    turn.work += request.len() / 64;
+    Ok(if writes { Task::Write(request) } else { Task::Read { request, is_serializable } })
+}
+
+fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>) -> Result<Task, Stop> {
+    let reply = turn.await_write(request)?;
+    if let Method::Lock | Method::Campaign = turn.call.method {
+        return Ok(Task::Campaign(Candidate::new(reply)));
+    }
+    let (revision, body) = split_reply(&reply);
+    let mut out = turn.header(revision);
+    out.extend_from_slice(body);
+    drop(reply);
+    turn.send(&out);
+    Ok(if turn.call.method == Method::LeaseKeepAlive { Task::Receive } else { Task::Done })
+}
+
+fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Error> {
+    let (machine, caller, mut out) =
+        (turn.kv.machine(), &turn.call.caller, turn.header(turn.revision()));
+    match turn.call.method {
+        Method::LeaseTimeToLive => {
+            let now_ms = turn.kv.clock().now_ms(turn.now);
+            lease::describe(machine, caller, &Fields::of(request), now_ms, &mut out)?;
+        }
+        Method::LeaseLeases => lease::list(machine, &mut out)?,
+        Method::Leader => return election::tell_leader(turn, request).map(|()| Task::Done),
+        Method::Observe => return Ok(Task::Observe(Box::new(Observer::new(turn, request)?))),
+        method => match Operation::decode(method, request)? {
+            Operation::Range(range) if range.order == Target::Key => {
+                let revision = range.check_revision(machine)?;
+                let (work, is_one) = (range.work(machine), matches!(range.keys, Keys::One(_)));
+                let found = (is_one || work <= STEP_WORK).then(|| range.select(machine));
+                let Some(found) =
+                    found.filter(|it| is_one || range.bytes(machine, it) <= 2 * STEP_BYTES)
+                else {
+                    return Ok(Task::LongRange(Box::new(LongRange::new(
+                        turn, request, &range, revision,
+                    ))));
+                };
+                range.write(machine, &found, &mut out);
+                turn.work += work;
+            }
+            operation => {
+                turn.work += STEP_WORK / 4;
+                txn::run(turn.kv.machine_mut(), caller, &operation, &mut out)?;
+            }
+        },
+    }
+    turn.send(&out);
+    Ok(Task::Done)
+}

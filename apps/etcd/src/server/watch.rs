@@ -1,0 +1,133 @@
+//! One watch: a position in the history, from which it reads on as fast as its client takes the events.
+
+use alloc::vec::Vec;
+
+use etcdapi::watch_create_request as request;
+use etcdapi::watch_response::{FRAGMENT, WATCH_ID};
+use keyspace::{Change, Keys};
+use kv::KvMachine;
+use protobuf::Message;
+
+use super::turn::{STEP_BYTES, STEP_WORK, Turn};
+use crate::encode::{Event, numbers};
+use crate::request::{Fields, keys_of};
+
+pub(super) struct Watch {
+    key: Vec<u8>,
+    end: Vec<u8>,
+    /// Whether it leaves out puts, and deletions.
+    skips: [bool; 2],
+    wants_previous: bool,
+    wants_fragments: bool,
+    pub(super) wants_progress: bool,
+    /// Whether it has had no event since progress was last due.
+    pub(super) is_quiet: bool,
+    /// The client has all events up to this revision.
+    pub(super) seen: u64,
+}
+
+/// The events of a response: those of whole revisions.
+pub(super) struct Batch {
+    through: u64,
+    /// The number of changes that it has looked at for sending.
+    done: usize,
+    /// The length of the events that are not sent yet.
+    bytes: usize,
+}
+
+impl Watch {
+    /// Decodes a `WatchCreateRequest` that is answered at this revision.
+    pub(super) fn new(message: &[u8], revision: u64) -> Watch {
+        let (fields, mut skips) = (Fields::of(message), [false; 2]);
+        if let Some(list) = request::SCHEMA.field(request::FILTERS.into()) {
+            for filter in
+                Message(message).all(request::FILTERS).flat_map(|it| list.values(it)).flatten()
+            {
+                skips.get_mut(filter.bits as usize).into_iter().for_each(|it| *it = true);
+            }
+        }
+        let key = Some(fields.bytes(request::KEY)).filter(|it| !it.is_empty());
+        Watch {
+            key: key.unwrap_or(&[0]).into(),
+            end: fields.bytes(request::RANGE_END).into(),
+            skips,
+            wants_previous: fields.flag(request::PREV_KV),
+            wants_fragments: fields.flag(request::FRAGMENT),
+            wants_progress: fields.flag(request::PROGRESS_NOTIFY),
+            is_quiet: true,
+            seen: match fields.bits(request::START_REVISION).cast_signed() {
+                0 => revision,
+                start => start.max(1).cast_unsigned() - 1,
+            },
+        }
+    }
+
+    pub(super) fn keys(&self) -> Keys<'_> {
+        keys_of(&self.key, &self.end)
+    }
+
+    /// With its places in trees, which are half empty.
+    pub(super) fn memory_bytes(&self) -> usize {
+        3 * size_of::<Watch>() + self.key.len() + self.end.len()
+    }
+
+    fn event(&self, machine: &KvMachine, change: Change) -> Option<Event> {
+        let cells = machine.keyspace().cells();
+        let is_wanted = !self.skips[usize::from(change.new.is_none())]
+            && self.keys().include(&|bound| cells.key(change.item()).compare(bound));
+        is_wanted.then(|| Event::of(machine, change, self.wants_previous))
+    }
+
+    /// Chooses the next events.
+    pub(super) fn measure(&self, turn: &mut Turn<'_>) -> Batch {
+        let machine = turn.kv.machine();
+        let mut batch = Batch { through: self.seen, done: 0, bytes: 0 };
+        for (count, change) in machine.keyspace().changes_after(self.seen).enumerate() {
+            let revision = change.revision(machine.keyspace().cells());
+            if revision > batch.through && (batch.bytes >= STEP_BYTES / 2 || count >= STEP_WORK) {
+                return batch;
+            }
+            batch.through = revision;
+            batch.bytes += self.event(machine, change).map_or(0, |event| event.bytes());
+            turn.work += 1;
+        }
+        Batch { through: turn.revision().max(self.seen), ..batch }
+    }
+
+    /// Sends more of them, and returns whether that was all.
+    pub(super) fn send(&mut self, id: u64, batch: &mut Batch, turn: &mut Turn<'_>) -> bool {
+        let (machine, is_first, mut events) = (turn.kv.machine(), batch.done == 0, Vec::new());
+        let mut changes = machine.keyspace().changes_after(self.seen).skip(batch.done);
+        while events.len() < batch.bytes.min(STEP_BYTES)
+            && let Some(change) = changes.next()
+        {
+            batch.done += 1;
+            self.event(machine, change).inspect(|event| event.write(machine, &mut events));
+        }
+        drop(changes);
+        batch.bytes -= events.len();
+        let is_last = batch.bytes == 0;
+        if !events.is_empty() {
+            // Some clients resume after the header, so it must not promise more than the batch has.
+            let mut out = turn.header(batch.through);
+            numbers(
+                &mut out,
+                &[(WATCH_ID, id), (FRAGMENT, (self.wants_fragments && !is_last).into())],
+            );
+            if self.wants_fragments || is_first && is_last {
+                out.append(&mut events);
+                turn.send(&out);
+            } else {
+                if is_first {
+                    turn.connection.send_long(turn.call.id, &out, events.len() + batch.bytes);
+                }
+                turn.connection.send_part(turn.call.id, &events);
+            }
+            self.is_quiet = false;
+        }
+        if is_last {
+            self.seen = batch.through;
+        }
+        is_last
+    }
+}

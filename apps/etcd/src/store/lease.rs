@@ -1,0 +1,132 @@
+//! The service Lease. Renewals go through the log, and deadlines are those of the cluster's clock, so an
+//! election neither prolongs a lease nor lets a deposed leader end it.
+
+use alloc::vec::Vec;
+
+use acl::{Caller, Denied};
+use base::limits;
+use etcdapi::{
+    lease_grant_request, lease_grant_response, lease_keep_alive_request, lease_keep_alive_response,
+    lease_leases_response, lease_revoke_request, lease_status, lease_time_to_live_request,
+};
+use keyspace::{Keys, LEASE_CELLS, Lease, position_of};
+use kv::KvMachine;
+
+use crate::encode::{begin, nested, numbers};
+use crate::error::Error;
+use crate::request::Fields;
+use crate::rights;
+
+/// Maximum number of keys of a lease. One entry deletes them all.
+pub(crate) const KEYS_MAX: usize = 10_000;
+/// etcd's bounds for the time to live, in seconds.
+const TTL_MIN: u64 = 2;
+const TTL_MAX: u64 = 9_000_000_000;
+
+/// A lease belongs to those who have a right to all of its keys. Returns how many were looked at.
+pub(crate) fn check_keys(
+    machine: &KvMachine,
+    caller: &Caller,
+    lease: Lease,
+    right: fn(&Caller, Keys<'_>) -> Result<(), Denied>,
+) -> Result<usize, Error> {
+    if right(caller, Keys::ALL).is_ok() {
+        return Ok(0);
+    }
+    let mut key = Vec::new();
+    for item in machine.keyspace().keys_of_lease(lease.item) {
+        machine.keyspace().cells().copy_key(item, &mut key);
+        right(caller, Keys::One(&key)).or(Err(Error::Denied))?;
+    }
+    Ok(lease.keys)
+}
+
+/// Returns the ID, which is chosen here if it is 0.
+pub(crate) fn create(machine: &mut KvMachine, mut id: u64, ttl: u64) -> Result<u64, Error> {
+    Error::LeaseExists.unless(machine.keyspace().lease(id).is_none())?;
+    Error::NoSpace.unless(machine.spare_cells() >= LEASE_CELLS)?;
+    while id == 0 || machine.keyspace().lease(id).is_some() {
+        let origin = [id, machine.applied().0, machine.clock_ms()].map(u64::to_le_bytes);
+        id = position_of(origin.as_flattened());
+    }
+    machine.put_lease(id, ttl);
+    Ok(id)
+}
+
+pub(crate) fn grant(
+    machine: &mut KvMachine,
+    request: &Fields<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let ttl = request.positive(lease_grant_request::TTL).unwrap_or(0).max(TTL_MIN);
+    Error::TtlTooLarge.unless(ttl <= TTL_MAX)?;
+    let id = create(machine, request.bits(lease_grant_request::ID), ttl)?;
+    numbers(out, &[(lease_grant_response::ID, id), (lease_grant_response::TTL, ttl)]);
+    Ok(())
+}
+
+pub(crate) fn revoke(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    request: &Fields<'_>,
+) -> Result<(), Error> {
+    let lease = machine
+        .keyspace()
+        .lease(request.bits(lease_revoke_request::ID))
+        .ok_or(Error::LeaseNotFound)?;
+    check_keys(machine, caller, lease, rights::to_delete)?;
+    machine.delete_item(lease.item);
+    Ok(())
+}
+
+pub(crate) fn renew(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    request: &Fields<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let id = request.bits(lease_keep_alive_request::ID);
+    numbers(out, &[(lease_keep_alive_response::ID, id)]);
+    if let Some(lease) = machine.keyspace().lease(id) {
+        check_keys(machine, caller, lease, rights::to_put)?;
+        machine.put_lease(id, lease.ttl);
+        numbers(out, &[(lease_keep_alive_response::TTL, lease.ttl)]);
+    }
+    Ok(())
+}
+
+/// `now_ms` is this node's estimate of the cluster's clock.
+pub(crate) fn describe(
+    machine: &KvMachine,
+    caller: &Caller,
+    request: &Fields<'_>,
+    now_ms: u64,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    use etcdapi::lease_time_to_live_response::{GRANTED_TTL, ID, KEYS, TTL};
+    let (id, cells) = (request.bits(lease_time_to_live_request::ID), machine.keyspace().cells());
+    let Some(lease) = machine.keyspace().lease(id) else {
+        numbers(out, &[(ID, id), (TTL, (-1_i64).cast_unsigned())]);
+        return Ok(());
+    };
+    let left_ms = cells.deadline_ms(lease.item).saturating_sub(now_ms.max(machine.clock_ms()));
+    numbers(out, &[(ID, id), (TTL, left_ms / 1000), (GRANTED_TTL, lease.ttl)]);
+    if request.flag(lease_time_to_live_request::KEYS) {
+        check_keys(machine, caller, lease, rights::to_read)?;
+        for item in machine.keyspace().keys_of_lease(lease.item) {
+            Error::ResponseTooLarge
+                .unless(out.len() + cells.key_bytes(item) < limits::KV_REPLY_MAX_BYTES)?;
+            begin(out, KEYS, cells.key_bytes(item));
+            cells.key(item).append_to(out);
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn list(machine: &KvMachine, out: &mut Vec<u8>) -> Result<(), Error> {
+    Error::ResponseTooLarge.unless(machine.keyspace().lease_count() <= super::WORK_MAX)?;
+    for id in machine.keyspace().lease_ids() {
+        nested(out, lease_leases_response::LEASES, &[(lease_status::ID, id)]);
+    }
+    Ok(())
+}

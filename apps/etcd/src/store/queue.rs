@@ -1,0 +1,136 @@
+//! Locks and elections: a queue of keys `NAME/LEASE`, in which the oldest one wins. Clients that implement
+//! this themselves, such as `etcdctl lock`, use the same keys.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use acl::Caller;
+use etcdapi::{
+    Method, campaign_request, campaign_response, leader_key, proclaim_request, unlock_request,
+};
+use keyspace::{CellId, Keys};
+use kv::KvMachine;
+use protobuf::Encoder;
+
+use super::{WORK_MAX, lease, txn};
+use crate::encode::numbers;
+use crate::error::Error;
+use crate::request::{Fields, Operation, Put, Target};
+
+/// The lease of a client that names none lasts so many seconds, as in etcd.
+const DEFAULT_TTL: u64 = 60;
+
+/// The keys of one lock or election.
+pub(crate) struct Queue([Vec<u8>; 2]);
+
+impl Queue {
+    pub(crate) fn named(name: &[u8]) -> Result<Queue, Error> {
+        Error::KeyTooLong.unless(name.len() < base::limits::KEY_MAX_BYTES)?;
+        Ok(Queue([b'/', b'/' + 1].map(|last| [name, &[last]].concat())))
+    }
+
+    pub(crate) fn keys(&self) -> Keys<'_> {
+        Keys::Range(&self.0[0], Some(&self.0[1]))
+    }
+
+    /// The key that wins at a revision, and the last one that was created before `created`.
+    pub(crate) fn survey(
+        &self,
+        machine: &KvMachine,
+        revision: u64,
+        created: u64,
+    ) -> Result<[Option<CellId>; 2], Error> {
+        Error::TooMuchWork.unless(machine.keyspace().count_present(self.keys()) <= WORK_MAX)?;
+        let (mut first, mut previous) = ((u64::MAX, None), (0, None));
+        for item in machine.keyspace().scan(self.keys(), revision, false).filter_map(|it| it.item) {
+            let own = Target::Created.number(machine, item);
+            if own < first.0 {
+                first = (own, Some(item));
+            }
+            if (previous.0..created).contains(&own) {
+                previous = (own, Some(item));
+            }
+        }
+        Ok([first.1, previous.1])
+    }
+}
+
+/// The item of a `LeaderKey`, unless that has lost its place.
+pub(crate) fn place_of(machine: &KvMachine, leader: &Fields<'_>) -> Option<CellId> {
+    let item = machine.keyspace().item_of(leader.bytes(leader_key::KEY))?;
+    (Target::Created.number(machine, item) == leader.bits(leader_key::REV)).then_some(item)
+}
+
+/// Enters the queue, and responds as `Campaign` does. The request of `Lock` is that one's without a value.
+pub(crate) fn join(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    request: &Fields<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    use campaign_request::{LEASE, NAME, VALUE};
+    let (name, value, given) = (request.bytes(NAME), request.bytes(VALUE), request.bits(LEASE));
+    let id = if given == 0 { lease::create(machine, 0, DEFAULT_TTL)? } else { given };
+    let sign = if id.cast_signed() < 0 { "-" } else { "" };
+    let key = [name, format!("/{sign}{:x}", id.cast_signed().unsigned_abs()).as_bytes()].concat();
+    let before = machine.keyspace().item_of(&key);
+    let created = before.map_or(machine.applied().0, |it| Target::Created.number(machine, it));
+    if before.is_none_or(|it| !machine.keyspace().cells().has_value(it, value))
+        && let Err(error) = put(machine, caller, &key, value, id)
+    {
+        if let Some(lease) = machine.keyspace().lease(id).filter(|_| given == 0) {
+            machine.delete_item(lease.item);
+        }
+        return Err(error);
+    }
+    let start = Encoder(out).open(campaign_response::LEADER);
+    Encoder(out).bytes(leader_key::NAME, name).bytes(leader_key::KEY, &key);
+    numbers(out, &[(leader_key::REV, created), (leader_key::LEASE, id)]);
+    Encoder(out).close(start);
+    Ok(())
+}
+
+fn put(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    key: &[u8],
+    value: &[u8],
+    lease: u64,
+) -> Result<(), Error> {
+    txn::run(machine, caller, &Operation::Put(Put::new(key, value, lease)?), &mut Vec::new())
+}
+
+/// The key that `Unlock`, `Proclaim` or `Resign` changes.
+pub(crate) fn key_of<'a>(method: Method, request: &Fields<'a>) -> Result<&'a [u8], Error> {
+    let (key, error) = match method {
+        Method::Unlock => (request.bytes(unlock_request::KEY), Error::EmptyKey),
+        _ => (
+            Fields::of(request.bytes(proclaim_request::LEADER)).bytes(leader_key::KEY),
+            Error::NoLeaderKey,
+        ),
+    };
+    error.unless(!key.is_empty()).map(|()| key)
+}
+
+/// Executes one of those three.
+pub(crate) fn change(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    method: Method,
+    request: &Fields<'_>,
+) -> Result<(), Error> {
+    let (key, leader) =
+        (key_of(method, request)?, Fields::of(request.bytes(proclaim_request::LEADER)));
+    let item = match method {
+        Method::Unlock => machine.keyspace().item_of(key),
+        _ => place_of(machine, &leader),
+    };
+    if method == Method::Proclaim {
+        let lease = machine.keyspace().cells().lease(item.ok_or(Error::NotElected)?);
+        return put(machine, caller, key, request.bytes(proclaim_request::VALUE), lease);
+    }
+    if let Some(item) = item {
+        machine.delete_item(item);
+    }
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! Executes a `Range` at once.
+
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use etcdapi::range_response::{COUNT, KVS, MORE};
+use keyspace::{CellId, Keys, Revisions};
+use kv::KvMachine;
+
+use crate::encode::{Pair, numbers};
+use crate::error::Error;
+use crate::request::{Range, Target};
+
+/// Sorting costs about so many visits for each key.
+const SORT_WORK: usize = 10;
+
+/// The result of a range.
+#[derive(Default)]
+pub(crate) struct Selection {
+    items: Vec<CellId>,
+    /// All keys, whatever the limit and the filters.
+    count: usize,
+    has_more: bool,
+}
+
+impl Target {
+    /// 0 for those that are no numbers.
+    pub(crate) fn number(self, machine: &KvMachine, item: CellId) -> u64 {
+        let metadata = || machine.keyspace().cells().metadata(item).unwrap_or_default();
+        match self {
+            Target::Version => metadata().version,
+            Target::Created => metadata().created,
+            Target::Modified => machine.revision_of(item),
+            Target::Lease => metadata().lease,
+            Target::Key | Target::Value => 0,
+        }
+    }
+}
+
+impl Range<'_> {
+    /// The revision that is read, if the history has it.
+    pub(crate) fn check_revision(&self, machine: &KvMachine) -> Result<u64, Error> {
+        let Revisions { current, dropped, compacted } = machine.keyspace().revisions();
+        let revision = self.revision.unwrap_or(current);
+        Error::FutureRevision.unless(revision <= current)?;
+        Error::Compacted.unless(revision >= dropped.max(compacted)).map(|()| revision)
+    }
+
+    fn is_filtered(&self) -> bool {
+        self.modified != (0..=i64::MAX) || self.created != (0..=i64::MAX)
+    }
+
+    /// Whether the response has a key of the range, unless the limit is reached.
+    pub(crate) fn admits(&self, machine: &KvMachine, item: CellId) -> bool {
+        let number = |target: Target| target.number(machine, item).cast_signed();
+        let passes = || {
+            self.modified.contains(&number(Target::Modified))
+                && self.created.contains(&number(Target::Created))
+        };
+        !self.is_count_only && (!self.is_filtered() || passes())
+    }
+
+    pub(crate) fn pair(&self, machine: &KvMachine, item: CellId) -> Pair {
+        let pair = Pair::of(machine, item);
+        if self.is_keys_only { pair.without_value() } else { pair }
+    }
+
+    /// An estimate for [`Range::select`] that is the same on all nodes. It takes little time, unless it is
+    /// below [`super::WORK_MAX`].
+    pub(crate) fn work(&self, machine: &KvMachine) -> usize {
+        let keyspace = machine.keyspace();
+        let later = self.revision.map_or(0, |it| keyspace.changes_after(it).len());
+        let Keys::Range(..) = self.keys else { return 1 + later / 4 };
+        let present = keyspace.count_present(self.keys);
+        let scanned = match self.revision {
+            // Deleted keys are in the way.
+            Some(_) => present + later / 2 + keyspace.history_len() / 8,
+            None if self.is_count_only => return 1,
+            None if self.is_filtered() || self.order != Target::Key => present,
+            None => present.min(self.limit + 1),
+        };
+        if self.order == Target::Key || scanned > super::WORK_MAX {
+            return scanned;
+        }
+        let weight =
+            |item| if self.order == Target::Value { keyspace.cells().cells_of(item) } else { 1 };
+        let visits = keyspace.scan(self.keys, self.revision.unwrap_or(u64::MAX), false);
+        scanned - present + SORT_WORK * visits.filter_map(|it| it.item).map(weight).sum::<usize>()
+    }
+
+    pub(crate) fn select(&self, machine: &KvMachine) -> Selection {
+        let (keyspace, is_by_key) = (machine.keyspace(), self.order == Target::Key);
+        let (mut found, revision) = (Selection::default(), self.revision.unwrap_or(u64::MAX));
+        let visits = keyspace.scan(self.keys, revision, is_by_key && self.is_descending);
+        for item in visits.filter_map(|visit| visit.item) {
+            let is_enough = self.is_count_only || is_by_key && found.items.len() > self.limit;
+            if is_enough && self.revision.is_none() {
+                found.count = keyspace.count_present(self.keys);
+                break;
+            }
+            found.count += 1;
+            if !is_enough && self.admits(machine, item) {
+                found.items.push(item);
+            }
+        }
+        if !is_by_key {
+            found.items.sort_by(|one, other| self.compare(machine, *one, *other));
+        }
+        found.has_more = found.items.len() > self.limit;
+        found.items.truncate(self.limit);
+        found
+    }
+
+    #[inline(never)]
+    fn compare(&self, machine: &KvMachine, one: CellId, other: CellId) -> Ordering {
+        let cells = machine.keyspace().cells();
+        let ordering = match self.order {
+            Target::Value => cells.value(one).flatten().cmp(cells.value(other).flatten()),
+            target => target.number(machine, one).cmp(&target.number(machine, other)),
+        };
+        if self.is_descending { ordering.reverse() } else { ordering }
+    }
+
+    /// The length of the selected keys in a response.
+    pub(crate) fn bytes(&self, machine: &KvMachine, found: &Selection) -> usize {
+        found.items.iter().map(|item| self.pair(machine, *item).bytes()).sum()
+    }
+
+    pub(crate) fn write(&self, machine: &KvMachine, found: &Selection, out: &mut Vec<u8>) {
+        found.items.iter().for_each(|item| self.pair(machine, *item).write(machine, KVS, out));
+        numbers(out, &[(MORE, found.has_more.into()), (COUNT, found.count as u64)]);
+    }
+}

@@ -1,0 +1,226 @@
+//! Executes an operation of the service KV: chooses its branches, checks them, and only then writes.
+
+use alloc::vec::Vec;
+
+use acl::Caller;
+use base::limits;
+use etcdapi::{delete_range_response, put_response, response_header, response_op, txn_response};
+use keyspace::{CELL_BYTES, CellId, ENTRY_CELLS_MAX, Keys, Part};
+use kv::KvMachine;
+use protobuf::Encoder;
+
+use super::{WORK_MAX, lease};
+use crate::encode::{HEADER, Pair, nested, numbers};
+use crate::error::Error;
+use crate::request::{Compare, Operation, Put, Range, Target};
+use crate::rights;
+
+/// Maximum number of keys that a request deletes.
+const DELETIONS_MAX: usize = 30_000;
+
+/// What an operation will do and need.
+#[derive(Default)]
+struct Plan<'a> {
+    /// Whether the compares hold, for each transaction in the order of execution.
+    outcomes: Vec<bool>,
+    /// The keys that are put so far, with their new leases and their cells.
+    puts: Vec<(&'a [u8], u64, usize)>,
+    deletions: usize,
+    new_cells: usize,
+    freed_cells: usize,
+    work: usize,
+    response_bytes: usize,
+    /// etcd checks all puts before the revisions of ranges.
+    range_error: Option<Error>,
+}
+
+/// Appends the response without its header. An operation that cannot write needs no log entry.
+pub(crate) fn run(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    operation: &Operation<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let mut plan = Plan::default();
+    plan.add(machine, caller, operation)?;
+    plan.range_error.map_or(Ok(()), Err)?;
+    Error::ResponseTooLarge.unless(plan.response_bytes <= limits::KV_REPLY_MAX_BYTES)?;
+    Error::TooLarge.unless(plan.new_cells <= ENTRY_CELLS_MAX)?;
+    Error::NoSpace.unless(plan.new_cells <= plan.freed_cells + machine.spare_cells())?;
+    // Growing by itself, a long response would take twice its memory.
+    out.reserve_exact(plan.response_bytes + plan.response_bytes / 64);
+    execute(machine, operation, &mut plan.outcomes.iter(), out);
+    Ok(())
+}
+
+impl<'a> Plan<'a> {
+    fn spend(&mut self, work: usize) -> Result<(), Error> {
+        self.work += work;
+        Error::TooMuchWork.unless(self.work <= WORK_MAX)
+    }
+
+    fn add(
+        &mut self,
+        machine: &KvMachine,
+        caller: &Caller,
+        operation: &Operation<'a>,
+    ) -> Result<(), Error> {
+        match operation {
+            Operation::Range(range) => self.add_range(machine, range),
+            Operation::Put(put) => self.add_put(machine, caller, put),
+            &Operation::Delete { keys, wants_previous } => {
+                self.deletions += machine.keyspace().count_present(keys);
+                Error::TooManyDeletions.unless(self.deletions <= DELETIONS_MAX)?;
+                if wants_previous {
+                    machine.keyspace().present(keys).for_each(|item| self.add_pair(machine, item));
+                }
+                Ok(())
+            }
+            Operation::Txn { compares, success, failure } => {
+                let mut holds = true;
+                for compare in compares {
+                    holds = holds && self.evaluate(machine, compare)?;
+                }
+                self.outcomes.push(holds);
+                let branch = if holds { success } else { failure };
+                branch.iter().try_for_each(|it| self.add(machine, caller, it))
+            }
+        }
+    }
+
+    fn add_pair(&mut self, machine: &KvMachine, item: CellId) {
+        self.response_bytes += Pair::of(machine, item).bytes();
+    }
+
+    fn evaluate(&mut self, machine: &KvMachine, compare: &Compare<'_>) -> Result<bool, Error> {
+        let Compare { keys, target, holds_if, operand } = *compare;
+        let by_number = |number: u64| number.cast_signed().cmp(&operand.bits.cast_signed());
+        let accepts = |ordering| holds_if[(ordering as isize + 1) as usize];
+        let mut holds = target != Target::Value && accepts(by_number(0));
+        for item in machine.keyspace().present(keys) {
+            self.spend(1 + operand.bytes.len() / CELL_BYTES)?;
+            holds = accepts(match target {
+                Target::Value => machine.keyspace().cells().value(item).compare(operand.bytes),
+                _ => by_number(target.number(machine, item)),
+            });
+            if !holds {
+                break;
+            }
+        }
+        Ok(holds)
+    }
+
+    fn add_range(&mut self, machine: &KvMachine, range: &Range<'_>) -> Result<(), Error> {
+        if let Err(error) = range.check_revision(machine) {
+            self.range_error.get_or_insert(error);
+            return Ok(());
+        }
+        // Each earlier write can add its key to the result, or make room for another one.
+        let limit = range.limit + self.deletions + self.puts.len();
+        let wider = Range {
+            limit,
+            modified: range.modified.clone(),
+            created: range.created.clone(),
+            ..*range
+        };
+        self.spend(wider.work(machine))?;
+        self.response_bytes += wider.bytes(machine, &wider.select(machine));
+        for (key, _, cells) in &self.puts {
+            if range.keys.include(&|bound| (*key).cmp(bound)) {
+                self.response_bytes += cells * CELL_BYTES;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_put(
+        &mut self,
+        machine: &KvMachine,
+        caller: &Caller,
+        put: &Put<'a>,
+    ) -> Result<(), Error> {
+        let (keyspace, cells) = (machine.keyspace(), machine.keyspace().cells());
+        let (before, is_alone) = (keyspace.item_of(put.key), self.outcomes.is_empty());
+        let is_complete = before.is_some() || put.value.is_some() && put.lease.is_some();
+        // If both are missing, etcd names the key in a transaction, and otherwise the lease.
+        Error::KeyNotFound.unless(is_complete || is_alone)?;
+        let id = put.lease.filter(|id| before.is_none_or(|it| cells.lease(it) != *id)).unwrap_or(0);
+        if id != 0 {
+            let lease = keyspace.lease(id).ok_or(Error::LeaseNotFound)?;
+            let added = self.puts.iter().filter(|it| it.1 == id).count();
+            Error::LeaseFull.unless(lease.keys + added < lease::KEYS_MAX)?;
+            if added == 0 {
+                self.spend(lease::check_keys(machine, caller, lease, rights::to_put)?)?;
+            }
+        }
+        Error::KeyNotFound.unless(is_complete)?;
+        let value_bytes = put.value.map(<[u8]>::len).or(before.map(|it| cells.value_bytes(it)));
+        let new_cells = keyspace.item_cells(put.key.len(), value_bytes.unwrap_or(0));
+        self.new_cells += new_cells;
+        self.freed_cells += before.map_or(0, |it| cells.cells_of(it));
+        if let Some(before) = before.filter(|_| put.wants_previous) {
+            self.add_pair(machine, before);
+        }
+        if !is_alone {
+            Error::DuplicateKey.unless(self.puts.iter().all(|it| it.0 != put.key))?;
+            self.puts.push((put.key, id, new_cells));
+        }
+        Ok(())
+    }
+}
+
+type Outcomes<'a> = core::slice::Iter<'a, bool>;
+
+fn execute(
+    machine: &mut KvMachine,
+    operation: &Operation<'_>,
+    outcomes: &mut Outcomes<'_>,
+    out: &mut Vec<u8>,
+) {
+    match operation {
+        Operation::Range(range) => range.write(machine, &range.select(machine), out),
+        Operation::Put(put) => execute_put(machine, put, out),
+        &Operation::Delete { keys, wants_previous } => delete(machine, keys, wants_previous, out),
+        Operation::Txn { success, failure, .. } => {
+            let holds = outcomes.next() == Some(&true);
+            numbers(out, &[(txn_response::SUCCEEDED, holds.into())]);
+            for operation in if holds { success } else { failure } {
+                let field = match operation {
+                    Operation::Range(_) => response_op::RESPONSE_RANGE,
+                    Operation::Put(_) => response_op::RESPONSE_PUT,
+                    Operation::Delete { .. } => response_op::RESPONSE_DELETE_RANGE,
+                    Operation::Txn { .. } => response_op::RESPONSE_TXN,
+                };
+                let [outer, inner] =
+                    [txn_response::RESPONSES, field].map(|it| Encoder(out).open(it));
+                execute(machine, operation, outcomes, out);
+                let revision =
+                    if field == response_op::RESPONSE_TXN { 0 } else { super::revision(machine) };
+                nested(out, HEADER, &[(response_header::REVISION, revision)]);
+                Encoder(out).close(inner).close(outer);
+            }
+        }
+    }
+}
+
+fn execute_put(machine: &mut KvMachine, put: &Put<'_>, out: &mut Vec<u8>) {
+    let needs_previous = put.wants_previous || put.value.is_none() || put.lease.is_none();
+    let before = needs_previous.then(|| machine.keyspace().item_of(put.key)).flatten();
+    if let Some(before) = before.filter(|_| put.wants_previous) {
+        Pair::of(machine, before).write(machine, put_response::PREV_KV, out);
+    }
+    let value = put.value.map(Part::Bytes).or(before.map(Part::ValueOf));
+    let lease = put.lease.or(before.map(|it| machine.keyspace().cells().lease(it)));
+    machine.put_leased(put.key, value.unwrap_or(Part::Zeros(0)), lease.unwrap_or(0));
+}
+
+fn delete(machine: &mut KvMachine, keys: Keys<'_>, wants_previous: bool, out: &mut Vec<u8>) {
+    let items = Vec::from_iter(machine.keyspace().present(keys));
+    numbers(out, &[(delete_range_response::DELETED, items.len() as u64)]);
+    for item in items {
+        if wants_previous {
+            Pair::of(machine, item).write(machine, delete_range_response::PREV_KVS, out);
+        }
+        machine.delete_item(item);
+    }
+}
