@@ -54,8 +54,8 @@ pub use replica::{Beginning, SnapshotCounts, admission, members};
 pub use reports::clock_difference;
 pub use service::{BootDisk, Identity, Nic, Stop};
 pub use settings::{
-    Access, DNS_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls,
-    image_has_setting, settings_marker,
+    Access, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads, Settings,
+    SettingsError, Urls, image_has_setting, settings_marker,
 };
 pub use statistics::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};

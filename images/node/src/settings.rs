@@ -28,6 +28,8 @@ pub use names::{image_has_setting, settings_marker};
 pub const RESP_PORT: u16 = 6379;
 /// The TCP port for HTTP clients.
 pub const HTTP_PORT: u16 = 80;
+/// The TCP port for etcd clients.
+pub const ETCD_PORT: u16 = 2379;
 /// The UDP and TCP port of DNS.
 pub const DNS_PORT: u16 = 53;
 
@@ -193,10 +195,12 @@ impl Settings {
 
     /// The host names and addresses that the settings give this node.
     pub(crate) fn own_hosts(&self) -> Vec<String> {
-        let url = self.access.urls.of(self.id);
-        let of_url = url.split(['/', ':']).nth(3).filter(|_| self.access.urls != Urls::default());
+        let Access { urls, etcd_urls, .. } = &self.access;
+        let http = (*urls != Urls::default()).then(|| urls.host(self.id));
+        let etcd = etcd_urls.as_ref().map(|it| it.host(self.id));
+        let etcd = etcd.filter(|it| Some(it) != http.as_ref());
         let own = self.network.iter().flat_map(|it| &it.hosts).filter(|(id, _)| *id == self.id);
-        own.map(|(_, host)| alloc::format!("{host}")).chain(of_url.map(String::from)).collect()
+        own.map(|(_, host)| alloc::format!("{host}")).chain(http).chain(etcd).collect()
     }
 
     /// The configuration of Raft.

@@ -12,8 +12,8 @@ use crate::{contexts, security, traces};
 pub(crate) enum Command {
     /// Start the cluster and wait until it serves; creates it if it does not exist
     ///
-    /// Node N serves Redis clients at 127.0.0.1:7100+N, HTTP at port 8100+N, and the service mesh at port
-    /// 9100+N. Clusters with different names run side by side on different ports.
+    /// Node N serves Redis clients at 127.0.0.1:7100+N, HTTP at port 8100+N, etcd clients at port 2378+N, and
+    /// the service mesh at port 9100+N. Clusters with different names run side by side on different ports.
     ///
     /// --net bridge and --net ovs need root; for ovs, install Open vSwitch with DPDK: the package
     /// openvswitch-switch-dpdk, or in a checkout 'scripts/setup --ovs'.

@@ -193,6 +193,7 @@ fn without_effect(cluster: Option<&Description>, options: &up::Options) -> Vec<S
         ("--ovs-db", options.ovs_db.is_some()),
         ("--clients", options.clients.is_some()),
         ("--port-base", options.port_base.is_some()),
+        ("--etcd-port", options.etcd_port.is_some()),
         ("--machine microvm", options.machine == Some(Machine::Microvm)),
         ("'allow'", cluster.is_some_and(|it| !it.allowed_ports.is_empty())),
         ("'expose'", cluster.is_some_and(|it| !it.exposed.is_empty())),

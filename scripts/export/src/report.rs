@@ -109,13 +109,13 @@ fn table(plan: &Plan) -> String {
     let row = |node: &Node| {
         let (host, address) = (&node.host, node.address);
         let zone = host.zone.clone().unwrap_or_else(|| "-".into());
-        let redis = format!("{address}:{}", node::RESP_PORT);
-        [node.id.to_string(), host.name.clone(), zone, redis, format!("http://{address}/")]
+        let [redis, etcd] = [node::RESP_PORT, node::ETCD_PORT].map(|it| format!("{address}:{it}"));
+        [node.id.to_string(), host.name.clone(), zone, redis, format!("http://{address}/"), etcd]
     };
-    let head = ["NODE", "HOST", "ZONE", "REDIS", "HTTP"].map(String::from);
+    let head = ["NODE", "HOST", "ZONE", "REDIS", "HTTP", "ETCD"].map(String::from);
     let rows: Vec<_> = [head].into_iter().chain(plan.nodes.iter().map(row)).collect();
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
-    let line = |row: &[String; 5]| {
+    let line = |row: &[String; 6]| {
         let cells =
             row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}  ", width(column)));
         cells.collect::<String>().trim_end().to_owned() + "\n"

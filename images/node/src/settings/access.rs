@@ -1,4 +1,4 @@
-//! Who may use the HTTP interface, and where browsers find the nodes.
+//! Who may use the HTTP interface, and where browsers and etcd clients find the nodes.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,7 +6,9 @@ use alloc::string::String;
 use base::NodeId;
 use crypto::Digest;
 
-/// The settings `coterie.http`, `coterie.token_sha256` and `coterie.urls`.
+use super::ETCD_PORT;
+
+/// The settings `coterie.http`, `coterie.token_sha256`, `coterie.urls` and `coterie.etcd_urls`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Access {
     /// Whether all requests need the token, and not only changes by browsers.
@@ -15,6 +17,24 @@ pub struct Access {
     pub token: Option<Digest>,
     /// The URLs of the nodes.
     pub urls: Urls,
+    /// Those for etcd clients, if something forwards their port.
+    pub etcd_urls: Option<Urls>,
+}
+
+impl Access {
+    /// Where etcd clients reach the node that has this URL for HTTP. Without the setting, that is unknown if
+    /// something forwards the HTTP port: port 2379 of that host may belong to another program.
+    pub fn etcd_url(&self, node: NodeId, http_url: &str, is_locked: bool) -> Option<String> {
+        let mut url = match (&self.etcd_urls, http_url.strip_prefix("http://")) {
+            (Some(urls), _) => urls.as_given(node),
+            (None, Some(host)) if !host.contains(':') => format!("{http_url}:{ETCD_PORT}"),
+            (None, _) => return None,
+        };
+        if is_locked && url.starts_with("http:") {
+            url.insert("http".len(), 's');
+        }
+        Some(url)
+    }
 }
 
 /// The URLs of all nodes, including future ones: text around a number that depends on the node.
@@ -51,10 +71,18 @@ impl Urls {
         (!host.is_empty() && host.bytes().all(is_plain) && is_port).then_some(urls)
     }
 
+    fn as_given(&self, node: NodeId) -> String {
+        let number = u32::from(self.offset) + u32::from(node.get());
+        format!("{}{number}{}", self.before, self.after)
+    }
+
+    pub(super) fn host(&self, node: NodeId) -> String {
+        self.as_given(node).split(['/', ':']).nth(3).unwrap_or_default().into()
+    }
+
     /// The URL of a node, as a browser writes it in `Origin`: without a default port.
     pub(crate) fn of(&self, node: NodeId) -> String {
-        let number = u32::from(self.offset) + u32::from(node.get());
-        let url = format!("{}{number}{}", self.before, self.after);
+        let url = self.as_given(node);
         let default_port = if url.starts_with("https") { ":443" } else { ":80" };
         url.strip_suffix(default_port).unwrap_or(&url).into()
     }
@@ -89,6 +117,23 @@ mod tests {
         for pattern in invalid.split(' ').chain([&*long(101), &*long(2_000), ""]) {
             let error = url(&format!("coterie.urls={pattern}")).expect_err(pattern);
             assert!(error.contains("with {id} or {NUMBER+id}"), "{error}");
+        }
+    }
+
+    #[test]
+    fn etcd_clients_are_only_sent_to_ports_of_nodes() {
+        let forwarded = "coterie.etcd_urls=http://127.0.0.1:{2378+id}";
+        for (words, http, is_locked, expected) in [
+            ("", "http://192.0.2.7", false, Some("http://192.0.2.7:2379")),
+            ("", "http://a.example", true, Some("https://a.example:2379")),
+            ("", "http://127.0.0.1:8102", false, None),
+            ("", "https://a.example", false, None),
+            (forwarded, "", false, Some("http://127.0.0.1:2380")),
+            (forwarded, "", true, Some("https://127.0.0.1:2380")),
+            ("coterie.etcd_urls=https://e{id}:443", "", true, Some("https://e2:443")),
+        ] {
+            let url = access(words).unwrap().etcd_url(NodeId::new(2).unwrap(), http, is_locked);
+            assert_eq!(url.as_deref(), expected);
         }
     }
 

@@ -177,6 +177,7 @@ impl Settings {
                 access.token = Some(parse_digest(value).ok_or("64 hexadecimal digits")?)
             }
             "coterie.urls" => access.urls = Urls::parse(value).ok_or(Urls::SYNTAX)?,
+            "coterie.etcd_urls" => access.etcd_urls = Some(Urls::parse(value).ok_or(Urls::SYNTAX)?),
             _ => unreachable!("the list of names has no others"),
         }
         Ok(())

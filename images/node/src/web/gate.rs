@@ -110,6 +110,13 @@ impl Gate {
         &self.nodes
     }
 
+    /// Where etcd clients reach a member, if that is known.
+    #[expect(dead_code, reason = "for the member list")]
+    pub(crate) fn etcd_url(&self, node: NodeId) -> Option<String> {
+        let (_, http_url) = self.nodes.iter().find(|(id, _)| *id == node)?;
+        self.access.etcd_url(node, http_url, self.policy.is_locked())
+    }
+
     /// Finds the user of a request.
     ///
     /// # Errors

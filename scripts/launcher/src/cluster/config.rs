@@ -95,6 +95,10 @@ pub(super) fn port_base<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16
     checked(from, up::check_port_base)
 }
 
+pub(super) fn etcd_port<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
+    checked(from, up::check_etcd_port)
+}
+
 pub(super) fn ring_size<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
     checked(from, up::check_ring_size)
 }

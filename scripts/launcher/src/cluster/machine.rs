@@ -86,6 +86,7 @@ pub fn command(
     let launched_ms = clock::since_1970().as_millis();
     let settings = settings(description, node, format, contact);
     let settings = super::token::urls(description, &settings) + &settings;
+    let settings = super::etcd_ports::setting(description, node, &settings) + &settings;
     let settings = super::resolver::setting(description, &settings) + &settings;
     for words in [
         board(description),

@@ -67,6 +67,7 @@ fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)
         node <= NUMBER_MAX,
         "all {NUMBER_MAX} node numbers have been used; numbers are never reused"
     );
+    super::etcd_ports::check_new(&description, node)?;
     // Saved first, so that the number is not reused even if the rest fails.
     description.nodes.insert(node);
     description.next_node += 1;

@@ -16,6 +16,7 @@ mod copies;
 pub mod disks;
 pub mod doctor;
 pub mod down;
+pub mod etcd_ports;
 pub mod handover;
 pub mod hosts;
 pub mod keys;

@@ -10,8 +10,8 @@ use super::{mesh, state_dir};
 use crate::{clock, script};
 
 /// The port base of the first cluster, and the distance to the next.
-const FIRST: u16 = 7_100;
-const STEP: u16 = 100;
+pub(super) const FIRST: u16 = 7_100;
+pub(super) const STEP: u16 = 100;
 const BLOCKS: u16 = 9;
 /// Further port bases, above all ports of those.
 const SPARE: std::ops::Range<u16> = 11_100..12_000;

@@ -11,7 +11,7 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use super::link_keys::Links;
-use super::{mesh, moved, remote};
+use super::{etcd_ports, mesh, moved, remote};
 use crate::{file, image};
 
 /// The network between the machines.
@@ -152,6 +152,8 @@ pub struct Description {
     pub disk_mib: u32,
     /// Node N listens on this port + N (RESP), + 1000 + N (HTTP), + 2000 + N (mesh) and + 3000 + N (DNS).
     pub port_base: u16,
+    /// The port of node 1 for etcd clients, unless it is the default.
+    pub etcd_port: Option<u16>,
     /// The image that they boot.
     pub image: PathBuf,
     /// How reads are served.
@@ -237,7 +239,8 @@ impl Description {
     /// The ports of the host that lead to a node. The cluster's folder must be the working directory.
     pub fn forwards(&self, node: u16) -> impl Iterator<Item = Forward> + use<> {
         let optional = mesh::port::ALL.map(|kind| kind.forward(self, node));
-        required_forwards(self.port_base, node).chain(optional.into_iter().flatten())
+        let optional = optional.into_iter().flatten().chain(etcd_ports::forward(node));
+        required_forwards(self.port_base, node).chain(optional)
     }
 
     /// Whether this is the port of one of its nodes for Redis or HTTP.
@@ -463,6 +466,7 @@ impl Description {
             memory_mib: 64,
             disk_mib: 256,
             port_base: 7_100,
+            etcd_port: None,
             image: "/no/image".into(),
             reads: Reads::Index,
             ring_size: 256,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::mesh::port::{DNS, MESH};
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, disks, machine, paused, remote};
+use super::{client, disks, etcd_ports, machine, paused, remote};
 
 /// The status of a node.
 #[derive(Clone, Debug)]
@@ -179,12 +179,13 @@ pub(super) fn node_serves(description: &Description, node: u16, timeout: Duratio
     matches!(answer, Ok((200 | 404, _)))
 }
 
-/// Where a node serves Redis, HTTP, the mesh and DNS, as far as that is known.
-fn addresses(description: &Description, node: u16) -> [Option<String>; 4] {
+/// Where a node serves Redis, HTTP, etcd, the mesh and DNS, as far as that is known.
+fn addresses(description: &Description, node: u16) -> [Option<String>; 5] {
     let redis =
         remote::current().map_or(Some(description.resp(node)), |it| it.port(node, node::RESP_PORT));
     let [mesh, dns] = [MESH, DNS].map(|kind| kind.address(description, node));
-    [redis, Some(description.http(node)), mesh, dns].map(|it| it.and_then(remote::shown))
+    [redis, Some(description.http(node)), etcd_ports::address(node), mesh, dns]
+        .map(|it| it.and_then(remote::shown))
 }
 
 /// The status as JSON.
@@ -203,13 +204,14 @@ pub fn to_json(description: &Description, nodes: &[NodeStatus]) -> Value {
 
 /// The status of one node as JSON.
 pub fn node_to_json(description: &Description, status: &NodeStatus) -> Value {
-    let [resp, http, mesh, dns] = addresses(description, status.node);
+    let [resp, http, etcd, mesh, dns] = addresses(description, status.node);
     json!({
         "id": status.node,
         "state": status.state,
         "pid": status.pid.map(Pid::as_raw),
         "resp": resp,
         "http": http,
+    "etcd": etcd,
         "mesh": mesh,
         "dns": dns,
         "reason": status.reason,
@@ -229,8 +231,11 @@ pub fn leader(nodes: &[NodeStatus]) -> Option<u16> {
 /// The status as a table.
 pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     let mut rows = vec![
-        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH", "DNS", "HEALTH"]
-            .map(String::from),
+        [
+            "NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "ETCD", "MESH", "DNS",
+            "HEALTH",
+        ]
+        .map(String::from),
     ];
     for status in nodes {
         let of = |field: &str| match status.raft.as_ref().map(|raft| &raft[field]) {
@@ -238,7 +243,7 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             Some(Value::Number(number)) => number.to_string(),
             _ => "-".into(),
         };
-        let [resp, http, mesh, dns] =
+        let [resp, http, etcd, mesh, dns] =
             addresses(description, status.node).map(|it| it.unwrap_or("-".into()));
         rows.push([
             status.node.to_string(),
@@ -252,6 +257,7 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             of("commit_index"),
             resp,
             http,
+            etcd,
             mesh,
             dns,
             if status.health.name == "stopped" { "-".into() } else { status.health.name.clone() },

@@ -12,12 +12,14 @@ use base::limits;
 use super::process::{self, Role};
 use super::state::{Accel, Description, Folder, LedgerMembers, Machine, Net, Services};
 use super::{
-    accel, boot, disks, keys, mesh, moved, paused, ports, removal, state_dir, status, supervisor,
-    token, tracing, trust, upgrade,
+    accel, boot, disks, etcd_ports, keys, mesh, moved, paused, ports, removal, state_dir, status,
+    supervisor, token, tracing, trust, upgrade,
 };
 use crate::{image, interrupt, script};
 pub use options::{AccelOption, Options, check, check_disk, check_nodes};
-pub(super) use options::{check_memory, check_packed, check_port_base, check_ring_size};
+pub(super) use options::{
+    check_etcd_port, check_memory, check_packed, check_port_base, check_ring_size,
+};
 
 /// The maximum number of nodes in a cluster.
 pub const NODES_MAX: u16 = 64;
@@ -100,9 +102,14 @@ fn show_next_steps(description: &Description, node: u16) -> anyhow::Result<()> {
         )?;
         return Ok(writeln!(out, "\nWeb console: {}", command("console"))?);
     }
+    let etcdctl = match etcd_ports::address(node) {
+        Some(address) if address.port() == node::ETCD_PORT => "etcdctl get greeting\n     ".into(),
+        Some(address) => format!("etcdctl --endpoints {address} get greeting\n     "),
+        None => String::new(),
+    };
     writeln!(
         out,
-        "\nTry: redis-cli -p {} set greeting hello\n     {shell}",
+        "\nTry: redis-cli -p {} set greeting hello\n     {etcdctl}{shell}",
         description.resp_port(node)
     )?;
     writeln!(
@@ -134,7 +141,8 @@ fn change_stopped(
     new: &Description,
     is_stopped: bool,
 ) -> anyhow::Result<()> {
-    let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
+    let moves = (known.port_base, known.etcd_port) != (new.port_base, new.etcd_port);
+    let grows = known.disk_mib != new.disk_mib;
     if known.ledger_members != new.ledger_members {
         upgrade::check_finished("let the ledger's replicas change")?;
     }
@@ -168,6 +176,7 @@ fn change_stopped(
     }
     if moves || reroutes {
         (known.port_base, known.clients) = (new.port_base, new.clients);
+        known.etcd_port = new.etcd_port;
         (known.otlp, known.allowed_ports) = (new.otlp.clone(), new.allowed_ports.clone());
         folder.save(&known)?;
     }
@@ -275,6 +284,7 @@ pub fn reconfigure(
         memory_mib,
         disk_mib,
         port_base,
+        etcd_port: options.etcd_port.or(known.etcd_port),
         reads,
         ring_size,
         is_packed,
@@ -340,6 +350,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         memory_mib,
         disk_mib,
         port_base,
+        etcd_port: options.etcd_port.map(check_etcd_port).transpose().map_err(invalid)?,
         image,
         reads: options.reads.unwrap_or_default(),
         ring_size,

@@ -13,6 +13,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use launcher::cluster::etcd_ports;
 use launcher::cluster::state::{Description, Folder};
 use launcher::image;
 use nix::unistd::Pid;
@@ -104,6 +105,12 @@ impl Cluster {
     /// The host's port for a node's HTTP port.
     pub fn http_port(&self, node: u16) -> u16 {
         self.port_base + HTTP_OFFSET + node
+    }
+
+    /// The host's port for a node's etcd port. Ask after `up`, which avoids ports that are taken.
+    pub fn etcd_port(&self, node: u16) -> u16 {
+        let usual = etcd_ports::default_base(self.port_base) + node;
+        etcd_ports::recorded(&self.folder(), node).unwrap_or(usual)
     }
 
     /// The host's port for a node's proxy.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use crypto::Digest;
-use launcher::cluster::{keys, status, trust};
+use launcher::cluster::{etcd_ports, keys, status, trust};
 use launcher::{file, script};
 use tls::{Certificate, Key};
 
@@ -53,7 +53,10 @@ impl Credentials {
             ("REDISCLI_AUTH", password.clone()),
             ("REDIS_URL", format!("rediss://{user}:{password}@{redis}")),
         ];
-        let env = variables.map(|(name, value)| format!("export {name}={value}\n")).concat();
+        // Not etcdctl's own variables: it refuses options that one of them sets, too.
+        let etcd = etcd_ports::address(node).map(|it| ("COTERIE_ETCD", format!("https://{it}")));
+        let variables = variables.into_iter().chain(etcd);
+        let env = variables.map(|(name, value)| format!("export {name}={value}\n")).collect();
         let contents = [
             format!("{password}\n"),
             trust::to_pem(&cluster.anchors),

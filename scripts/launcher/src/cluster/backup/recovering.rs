@@ -162,6 +162,7 @@ fn options_of_host(old: &Description, replaces_old: bool) -> Options {
         clients: Some(old.clients),
         machine: Some(old.machine),
         port_base: replaces_old.then_some(old.port_base),
+        etcd_port: old.etcd_port.filter(|_| replaces_old),
         disk_dir: old.disk_dir.clone(),
         // The default image is built if need be.
         image: Some(old.image.clone())

@@ -116,6 +116,11 @@ impl Nodes {
     }
 }
 
+/// Whether a cluster uses this port when it runs, other than for etcd clients.
+pub(in crate::cluster) fn is_wanted(description: &Description, port: u16) -> bool {
+    DNS.yields_to(description, port) || DNS.node_at(description, port).is_some()
+}
+
 /// Decides which of its ports a node gets that is about to start.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use std::{fs, io, thread};
 use anyhow::Context;
 use gateway::{Forward, Gateway, Handle};
 
-use super::{LOG, Reload, Reply, SOCKET, monitor, receive, send};
+use super::{LOG, PID, Reload, Reply, SOCKET, monitor, receive, send};
 use crate::clock;
 use crate::cluster::network::{self, switch};
 use crate::cluster::state::{Description, Folder};
@@ -58,6 +58,8 @@ pub fn main() -> anyhow::Result<ExitCode> {
         host_resolver: resolver::serve().context("cannot open a UDP port")?,
         has_network: false,
     };
+    // The disk may be full.
+    let _ = fs::write(PID, std::process::id().to_string());
     // A supervisor that was killed leaves its socket behind.
     let _ = fs::remove_file(SOCKET);
     let listener = UnixListener::bind(SOCKET).context(SOCKET)?;

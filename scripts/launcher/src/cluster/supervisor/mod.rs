@@ -22,6 +22,8 @@ pub use daemon::main;
 
 const SOCKET: &str = "supervisor.sock";
 const LOG: &str = "supervisor.log";
+/// Its process ID. Those of releases that do not know the ports for etcd clients do not write it.
+const PID: &str = "supervisor.pid";
 /// It may have to wait for Open vSwitch.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -74,6 +76,16 @@ pub(super) fn stop() -> anyhow::Result<()> {
     // It may not exist.
     let _ = std::fs::remove_file(SOCKET);
     Ok(())
+}
+
+/// Ends a supervisor that would not open the ports for etcd clients.
+///
+/// # Errors
+/// If it does not exit.
+pub(super) fn stop_if_outdated() -> anyhow::Result<()> {
+    let running = process::running(Path::new(".")).remove(&Role::Supervisor);
+    let is_current = running.map(|pid| pid.to_string()) == std::fs::read_to_string(PID).ok();
+    if is_current { Ok(()) } else { stop() }
 }
 
 fn send(mut socket: &UnixStream, message: &impl Serialize) -> anyhow::Result<()> {

@@ -54,6 +54,11 @@ pub struct Options {
     #[arg(long, value_name = "PORT")]
     #[serde(deserialize_with = "config::port_base")]
     pub port_base: Option<u16>,
+    /// Port of node 1 for etcd clients; the other nodes follow (default: 2379 if the port base is 7100, else
+    /// the base + 4001)
+    #[arg(long, value_name = "PORT")]
+    #[serde(deserialize_with = "config::etcd_port")]
+    pub etcd_port: Option<u16>,
     /// Directory for the disks (default: the cluster's folder, ~/.local/state/coterie/NAME)
     #[arg(long, value_name = "DIR", value_parser = absolute_path())]
     pub disk_dir: Option<PathBuf>,
@@ -136,6 +141,7 @@ impl Options {
             memory_mib: self.memory_mib.or(others.memory_mib),
             disk_mib: self.disk_mib.or(others.disk_mib),
             port_base: self.port_base.or(others.port_base),
+            etcd_port: self.etcd_port.or(others.etcd_port),
             disk_dir: self.disk_dir.or(others.disk_dir),
             image: self.image.or(others.image),
             is_adversary: self.is_adversary || others.is_adversary,
@@ -160,6 +166,7 @@ pub fn check(options: &Options) -> Result<(), String> {
     options.memory_mib.map(check_memory).transpose()?;
     options.disk_mib.map(check_disk).transpose()?;
     options.port_base.map(check_port_base).transpose()?;
+    options.etcd_port.map(check_etcd_port).transpose()?;
     options.ring_size.map(check_ring_size).transpose().map(drop)
 }
 
@@ -180,9 +187,14 @@ pub fn check_disk(mib: u32) -> Result<u32, String> {
     within(mib, DISK_MIB_MIN..=DISK_MIB_MAX, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 
-/// Checks the port base: no well-known ports, and room above for the HTTP, mesh and DNS ports.
+/// Checks the port base: no well-known ports, and room above for the other ports.
 pub(in crate::cluster) fn check_port_base(base: u16) -> Result<u16, String> {
     within(base, 1_024..=59_999, || "the port base must be 1024 to 59999".into())
+}
+
+/// Checks the first port for etcd clients, likewise.
+pub(in crate::cluster) fn check_etcd_port(port: u16) -> Result<u16, String> {
+    within(port, 1_024..=65_000, || "the etcd port must be 1024 to 65000".into())
 }
 
 /// Checks the ring size.
