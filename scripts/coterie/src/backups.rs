@@ -8,7 +8,7 @@ use launcher::cluster::backup::{Protection, Recover, back_up, recover, restore, 
 use launcher::cluster::config::UpArguments;
 use launcher::cluster::state::Folder;
 
-use crate::audit;
+use crate::{audit, import};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -37,6 +37,14 @@ pub(crate) enum Command {
     ///
     /// Takes the options of 'up'.
     Recover(Recover),
+    /// Copy the keys and leases of a running etcd into the cluster, and compare the two
+    ///
+    /// Nothing is written unless everything fits. Revisions are not kept, so restart the clients. After an
+    /// interruption, the same command continues.
+    ///
+    /// Exit status: 0 if the copy equals etcd, 1 if the import was refused or has failed, 2 if the command
+    /// line is wrong, 3 if the copy is complete but etcd has changed meanwhile.
+    Import(import::Options),
     /// Verify the ledger on a node's disk, or in a file, with the public keys of its members
     ///
     /// Checks that every block has the signatures of a quorum and follows the previous block, that every
@@ -71,7 +79,7 @@ impl Command {
     pub(crate) fn needs_cluster(&self) -> bool {
         match self {
             Self::Backup { file, .. } | Self::Restore { file, .. } => !file.verify,
-            Self::Recover(_) => true,
+            Self::Recover(_) | Self::Import(_) => true,
             Self::Audit(_) => false,
         }
     }
@@ -89,6 +97,7 @@ impl Command {
                 restore(&folder?, (&file.path, file.key.as_deref()), up.load()?, file.is_json)?
             }
             Self::Recover(arguments) => recover(folder?, arguments)?,
+            Self::Import(options) => return import::run(&folder?, &options),
             Self::Audit(options) => return audit::run(&options),
         }
         Ok(ExitCode::SUCCESS)
