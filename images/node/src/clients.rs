@@ -1,7 +1,8 @@
-//! Clients over TCP, on both NICs: Redis clients on one TCP port, HTTP and gRPC clients on another.
+//! Clients over TCP, on both NICs: those of Redis, of HTTP and gRPC, and of etcd have a port each.
 
 mod admission;
 mod encryption;
+mod etcd;
 mod events;
 mod exposure;
 mod grpc;
@@ -27,7 +28,7 @@ use service::{Definition, LocalStreams, Nic, StreamNews, Ticket};
 use crate::hardware::Hardware;
 use crate::memory::{ConnectionBudget, MemoryPlan};
 use crate::services::SERVICES;
-use crate::settings::{HTTP_PORT, Outside, RESP_PORT, Settings};
+use crate::settings::{ETCD_PORT, HTTP_PORT, Outside, RESP_PORT, Settings};
 use crate::statistics::ClientCounts;
 use crate::traffic::Origin;
 use crate::web::Gate;
@@ -47,13 +48,14 @@ pub(crate) struct Clients {
     /// How many of them this node has opened.
     outgoing: usize,
     shares: admission::Shares,
-    /// Those of Redis and HTTP clients.
+    /// Those of Redis, HTTP and etcd clients.
     keys: BTreeMap<ClientId, ConnectionKey>,
     /// Connections with new output.
     touched: BTreeSet<ConnectionKey>,
     /// News for services about their connections.
     stream_news: Vec<(ConnectionKey, &'static Definition, StreamNews)>,
     pages: Pages,
+    etcd: Option<Box<etcd::Etcd>>,
     encryption: encryption::Encryption,
     exposure: exposure::Exposure,
     /// Whether Redis and HTTP clients have to wait.
@@ -72,6 +74,7 @@ pub(crate) struct Clients {
 enum Client {
     Resp(ClientId, Box<Connection>),
     Http(Box<HttpClient>),
+    Etcd(ClientId),
     /// A connection of a service; with a ticket while it is being opened.
     Service {
         service: &'static Definition,
@@ -93,7 +96,7 @@ impl Clients {
         now: Instant,
     ) -> Clients {
         let mut stacks = Vec::new();
-        let ports = || Vec::from([RESP_PORT, HTTP_PORT]);
+        let ports = || Vec::from([RESP_PORT, HTTP_PORT, ETCD_PORT]);
         let stack = |mac, Attachment { address, prefix, gateway }, mtu: u16, seed| {
             let config =
                 host::Config { mac, address, prefix, gateway, ports: ports(), mtu: mtu.into() };
@@ -137,6 +140,7 @@ impl Clients {
         let mut clients = Clients {
             encryption: encryption::Encryption::new(issuer, settings.wall_ms),
             exposure: exposure::Exposure::default(),
+            etcd: None,
             is_held: false,
             stacks,
             is_routed: settings.network.is_some(),
@@ -198,7 +202,7 @@ impl Clients {
     pub(crate) fn are_idle(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))
             && !self.local.has_news()
-            && self.own_timeout().is_none_or(|at| now < at)
+            && self.own_timeout(now).is_none_or(|at| now < at)
     }
 
     /// When [`Clients::work`] is due next, considering only NICs for which `is_open` holds.
@@ -208,12 +212,13 @@ impl Clients {
         now: Instant,
     ) -> Option<Instant> {
         let open = self.stacks.iter().filter(|(nic, _)| is_open(nic));
-        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.own_timeout()).min()
+        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.own_timeout(now)).min()
     }
 
     #[inline]
-    fn own_timeout(&self) -> Option<Instant> {
-        Instant::earliest([self.pages.poll_timeout(), self.encryption.poll_timeout()])
+    fn own_timeout(&self, now: Instant) -> Option<Instant> {
+        let etcd = self.etcd.as_ref().and_then(|it| it.server.poll_timeout()).map(|at| at.max(now));
+        Instant::earliest([etcd, self.pages.poll_timeout(), self.encryption.poll_timeout()])
     }
 
     /// Sets whether Redis and HTTP clients have to wait.
@@ -232,8 +237,14 @@ impl Clients {
 
     /// Sets how many more frames of each origin may be produced for each NIC.
     pub(crate) fn set_room(&mut self, room: impl Fn(Nic, Origin) -> usize) {
+        let has_etcd = self.etcd.is_some();
         for (nic, stack) in &mut self.stacks {
-            stack.set_room(|service| room(*nic, Origin::of_service(service)));
+            stack.set_room(|port| match (port, room(*nic, Origin::of_service(port))) {
+                // These two share a queue.
+                (ETCD_PORT, frames) => frames / 2,
+                (RESP_PORT, frames) if has_etcd => frames.div_ceil(2),
+                (_, frames) => frames,
+            });
         }
     }
 
@@ -258,6 +269,7 @@ impl Clients {
             http_streams: self.pages.watchers.len(),
             http_answered: self.pages.answered,
             http_refused: self.pages.refused,
+            etcd: self.etcd.as_ref().map(|it| it.server.counts()),
             tls: self.encryption.counts,
             stacks: [Nic::Cluster, Nic::Outside].map(|nic| (nic, counters(nic))),
         }
@@ -320,6 +332,9 @@ impl Clients {
                     has_commands |= redis::serve(stack, socket.1, connection, kv, now);
                 }
                 Some(Client::Http(client)) => client.serve(socket, stack, &mut self.pages, kv, now),
+                Some(Client::Etcd(client)) => {
+                    self.etcd.iter_mut().for_each(|it| it.touched.push(*client))
+                }
                 Some(Client::Service { service, .. }) => {
                     self.stream_news.push((socket, *service, StreamNews::Ready));
                 }
@@ -345,6 +360,7 @@ impl Clients {
     /// gets no reply was not executed, and its client can repeat it elsewhere.
     pub(crate) fn drain(&mut self) {
         self.is_draining = true;
+        self.etcd.iter_mut().for_each(|it| it.server.drain());
         self.touched.extend(self.keys.values());
     }
 

@@ -23,6 +23,7 @@ pub(crate) fn text(view: &View<'_>, format: Format) -> String {
     cluster::write_metrics(&mut page, view);
     if let Some(status) = &view.kv {
         store::write(&mut page, status);
+        store::write_etcd(&mut page, view.data, view.clients.etcd);
     }
     for (_, service) in view.services.running() {
         service.write_metrics(&mut page, view.now);

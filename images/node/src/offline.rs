@@ -14,7 +14,7 @@ use service::Position;
 use telemetry::Probe;
 
 use crate::hardware::Hardware;
-use crate::machines::Destination;
+use crate::machines::{Destination, as_etcd};
 use crate::memory::MemoryPlan;
 use crate::services::{Services, VERSION};
 use crate::settings::Settings;
@@ -114,6 +114,9 @@ impl Replay {
         let index = entry.index;
         let outcome = match Destination::of(entry, &mut self.assembler) {
             Destination::Store(command) => self.machine.apply(index, &command).outcome,
+            Destination::Etcd(command) => {
+                self.machine.apply_named(index, &command, as_etcd).outcome
+            }
             Destination::Settings(command) => return self.apply_settings(index, &command),
             Destination::Service(id, command) => self.apply_named(index, id, &command)?,
             Destination::Nobody => {

@@ -34,6 +34,8 @@ pub(crate) struct ClientCounts {
     pub(crate) http_streams: usize,
     pub(crate) http_answered: u64,
     pub(crate) http_refused: u64,
+    /// `None` before the first etcd client.
+    pub(crate) etcd: Option<etcd::Counts>,
     pub(crate) tls: TlsCounts,
     /// The counters of the network stack on each NIC, if the node has that NIC.
     pub(crate) stacks: [(Nic, Option<host::Counters>); 2],

@@ -377,6 +377,11 @@ impl KvService {
         })
     }
 
+    /// Whether an action other than a read-index round waits for [`poll_output`](Self::poll_output).
+    pub fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
     /// Whether this node has pending writes.
     pub fn has_writes(&self) -> bool {
         self.coordinator.writes() > 0

@@ -15,7 +15,7 @@ use net::http::Response;
 use service::{Definition, Room, StreamNews};
 
 use super::http::HttpClient;
-use super::{Client, Clients, ConnectionKey, HTTP_PORT, RESP_PORT, stack_mut};
+use super::{Client, Clients, ConnectionKey, ETCD_PORT, HTTP_PORT, RESP_PORT, stack_mut};
 use crate::memory::ConnectionBudget;
 use crate::memory::connections::{CLIENTS_PER_OUTGOING, EXTRA_OUTGOING, FRONT_BYTES, bytes_of};
 use crate::services::SERVICES;
@@ -190,6 +190,7 @@ impl Clients {
             (Some(service), _) => service.name,
             (None, RESP_PORT) => "redis",
             (None, HTTP_PORT) => "http",
+            (None, ETCD_PORT) => "etcd",
             // A service has given up its port during the handshake.
             (None, _) => return self.reject(socket, port),
         };
@@ -211,6 +212,10 @@ impl Clients {
             stack_mut(&mut self.stacks, socket.0).into_iter().for_each(|it| it.allow_tls(socket.1));
             match port {
                 HTTP_PORT => Client::Http(Box::new(HttpClient::open(id, kv, now))),
+                ETCD_PORT => {
+                    self.open_etcd(id, socket, kv, now);
+                    Client::Etcd(id)
+                }
                 _ => Client::Resp(id, Box::new(Connection::open(id, address, kv, now))),
             }
         };
@@ -223,7 +228,7 @@ impl Clients {
         self.rejected += 1;
         match port {
             RESP_PORT => stack.send(id, b"-ERR max number of clients reached\r\n"),
-            HTTP_PORT => {
+            HTTP_PORT | ETCD_PORT => {
                 let text = "max number of clients reached; try again later, or use another node";
                 stack.send(id, &Response::text(503, text).encode(false, false))
             }
@@ -241,6 +246,10 @@ impl Clients {
             Some(Client::Resp(client, connection)) => {
                 self.keys.remove(&client);
                 connection.close(kv, now);
+            }
+            Some(Client::Etcd(client)) => {
+                self.keys.remove(&client);
+                self.etcd.iter_mut().for_each(|it| it.server.close(client, kv, now));
             }
             Some(Client::Http(client)) => {
                 self.keys.remove(&client.account());

@@ -277,6 +277,10 @@ impl Clients {
             match self.connections.get(&(nic, id))? {
                 Client::Resp(client, _) => kv.handle_encrypted(*client, session.fingerprint()),
                 Client::Http(_) => {}
+                Client::Etcd(client) => {
+                    let peer = super::etcd::peer_of(crate::web::Transport::of(stack, id));
+                    self.etcd.as_mut()?.server.set_peer(*client, peer);
+                }
                 Client::Service { .. } => {
                     let (chain, date) = (stack.take_peer(id), self.encryption.renew(now));
                     let Encryption { identities, issuer, .. } = &mut self.encryption;

@@ -33,7 +33,13 @@ pub(super) struct Exposure(VecDeque<(Visitor, Instant)>);
 
 impl Exposure {
     /// The token is exempt: `coterie` has it, and changes to TLS by itself.
-    fn note(&mut self, protocol: &'static str, transport: Transport, login: Login, now: Instant) {
+    pub(super) fn note(
+        &mut self,
+        protocol: &'static str,
+        transport: Transport,
+        login: Login,
+        now: Instant,
+    ) {
         let Transport { address, is_encrypted, .. } = transport;
         let visitor = Visitor { protocol, address, login, is_encrypted };
         if login == Login::ANONYMOUS || !is_encrypted && login != Login::OWNER {

@@ -145,7 +145,7 @@ impl Clients {
     fn evict_largest(&mut self, kv: &mut KvService, now: Instant) -> Option<()> {
         let (&socket, _) = self.connections.iter().max_by_key(|(_, client)| match client {
             Client::Http(client) => client.output_bytes(),
-            Client::Resp(..) | Client::Service { .. } => 0,
+            Client::Resp(..) | Client::Etcd(_) | Client::Service { .. } => 0,
         })?;
         self.pages.refused += 1;
         self.forget(socket, kv, now);
@@ -223,7 +223,7 @@ impl Clients {
     pub(super) fn http_mut(&mut self, socket: ConnectionKey) -> Option<&mut HttpClient> {
         match self.connections.get_mut(&connection_of(socket))? {
             Client::Http(client) => Some(client),
-            Client::Resp(..) | Client::Service { .. } => None,
+            Client::Resp(..) | Client::Etcd(_) | Client::Service { .. } => None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Metrics of the store.
 
+use kv::KvMachine;
+use kv::machine::CELL_BYTES;
 use kv::service::Status;
 use telemetry::Page;
 
@@ -7,6 +9,7 @@ pub(super) fn write(page: &mut Page, status: &Status) {
     page.gauge("coterie_kv_keys", "Keys.", status.keys);
     page.gauge("coterie_kv_keys_with_deadline", "Keys with an expiry time.", status.deadlines);
     page.gauge("coterie_kv_memory_bytes", "Memory used by keys and values.", status.memory_bytes);
+    page.gauge("coterie_kv_memory_max_bytes", "Capacity of the store.", status.memory_max_bytes);
     page.gauge("coterie_kv_writes_in_flight", "Writes in progress.", status.writes);
     page.gauge("coterie_kv_reads_waiting", "Reads waiting for confirmation.", status.reads);
     let (counters, machine) = (status.counters, status.machine);
@@ -24,4 +27,25 @@ pub(super) fn write(page: &mut Page, status: &Status) {
     page.counter("coterie_kv_timed_out_total", help, counters.timed_out);
     let help = "Clients disconnected because clients used too much memory.";
     page.counter("coterie_kv_clients_evicted_total", help, counters.evicted);
+}
+
+/// A cluster without etcd clients has none of these.
+pub(super) fn write_etcd(page: &mut Page, machine: &KvMachine, counts: Option<etcd::Counts>) {
+    let keyspace = machine.keyspace();
+    let Some(counts) = counts.or(keyspace.has_order().then(etcd::Counts::default)) else { return };
+    let (revisions, bytes) = (keyspace.revisions(), keyspace.history_cells() * CELL_BYTES);
+    page.gauge("coterie_etcd_revision", "The current revision.", revisions.current);
+    let help = "The history has all changes after this revision.";
+    page.gauge("coterie_etcd_compacted_revision", help, revisions.dropped);
+    page.gauge("coterie_etcd_history_changes", "Changes in the history.", keyspace.history_len());
+    page.gauge("coterie_etcd_history_bytes", "Memory used by old values.", bytes);
+    page.gauge("coterie_etcd_leases", "Leases.", keyspace.lease_count());
+    page.gauge("coterie_etcd_connections", "Connections of etcd clients.", counts.connections);
+    page.gauge("coterie_etcd_calls_open", "Calls and streams in progress.", counts.open_calls);
+    page.counter("coterie_etcd_calls_total", "Calls received.", counts.calls);
+    page.counter(
+        "coterie_etcd_calls_failed_total",
+        "Calls that ended with an error.",
+        counts.failed,
+    );
 }

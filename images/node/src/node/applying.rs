@@ -15,7 +15,7 @@ use replica::{Progress, Restoring, Then};
 use service::{Position, Stop};
 
 use super::Node;
-use crate::machines::Destination;
+use crate::machines::{Destination, as_etcd};
 use crate::output::Output;
 use crate::services::VERSION;
 
@@ -195,6 +195,7 @@ impl Node {
         let index = entry.index;
         match Destination::of(entry, &mut self.incoming.assembler) {
             Destination::Store(command) => kv.handle_applied(index, &command, now),
+            Destination::Etcd(command) => kv.handle_applied_named(index, &command, now, as_etcd),
             Destination::Settings(command) => self.apply_settings(index, &command, now),
             Destination::Service(machine, command) => {
                 self.apply_named(index, machine, &command, now)

@@ -1,5 +1,7 @@
 //! Serves the TCP connections of clients.
 
+use alloc::vec::Vec;
+
 use base::Instant;
 use trace::SpanHandle;
 
@@ -52,6 +54,9 @@ impl Node {
         self.tell_stacks_of_room();
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = self.clients.work(kv, now);
+        if self.clients.etcd_server().is_some() {
+            self.serve_etcd(now);
+        }
         while let Some(refusal) = self.state.serving_mut().and_then(|kv| kv.poll_refusal()) {
             self.note_refusal(&refusal, now);
         }
@@ -77,6 +82,16 @@ impl Node {
         if self.clients.are_events_due(now) {
             self.serve_watchers(now);
         }
+    }
+
+    #[inline(never)]
+    fn serve_etcd(&mut self, now: Instant) {
+        let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member()) else {
+            return;
+        };
+        let (cluster, mut refusals) = ((self.about.settings.cluster, &member.raft), Vec::new());
+        self.has_moved |= self.clients.serve_etcd(kv, cluster, &mut refusals, now);
+        refusals.iter().for_each(|refusal| self.note_refusal(refusal, now));
     }
 
     /// Starts to render one watched report, so that other work gets its turn before the next.

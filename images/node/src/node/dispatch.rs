@@ -14,7 +14,7 @@ use sessions::ClockMessage;
 
 use super::executing::EVICTED;
 use super::{Node, Requester, time};
-use crate::machines::STORE;
+use crate::machines::{ETCD, STORE};
 use crate::memory::MemoryPlan;
 use crate::output::Output;
 use crate::services::{self, Admitted, SERVICES};
@@ -200,6 +200,7 @@ impl Node {
                 .with_observer(alloc::boxed::Box::new(self.observer.clone()))
                 .with_token(self.about.settings.access.token)
                 .with_commands(&services::REDIS);
+            kv.proposals().add_machine(NamedCommand::header(ETCD));
             for machine in SERVICES.iter().filter_map(|service| service.machine) {
                 kv.proposals().add_machine(NamedCommand::header(machine.id));
             }

@@ -103,6 +103,15 @@ impl Node {
             self.submit_for(&command, now);
         }
         while let Some((ticket, completion)) = self.state.poll_completion() {
+            if etcd::Server::owns(ticket) {
+                if let (Some(server), Some(kv)) =
+                    (self.clients.etcd_server(), self.state.serving_mut())
+                {
+                    server.handle_completion((ticket, completion), kv, now);
+                }
+                self.has_moved = true;
+                continue;
+            }
             let outcome = outcome_of(completion);
             let index = usize::try_from(ticket.stream).expect("it is a place in a list");
             self.services.handle_outcome(SERVICES[index], Ticket(ticket.number), outcome, now);

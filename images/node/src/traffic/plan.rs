@@ -22,7 +22,7 @@ use net::links::Urgency;
 use netio::limits::CLASSES;
 use netio::{Class, ClassConfig, FlowKey, Shape};
 
-use crate::settings::{HTTP_PORT, RESP_PORT};
+use crate::settings::{ETCD_PORT, HTTP_PORT, RESP_PORT};
 
 /// The source of packets. Classes with the same origin share a queue limit; a full origin does not block
 /// others.
@@ -34,7 +34,7 @@ pub(crate) enum Origin {
     Bulk,
     /// The network stack for clients: ARP and ICMP …
     Neighbours,
-    /// … replies to Redis clients …
+    /// … replies to Redis and etcd clients …
     Redis,
     /// … replies to HTTP clients …
     Http,
@@ -69,7 +69,8 @@ const NEIGHBOURS: Class = class(3);
 const OTHER: Class = Class::LAST;
 
 /// Local ports of services, and the classes of their packets.
-const SERVICES: [(u16, Class); 2] = [(RESP_PORT, class(5)), (HTTP_PORT, class(6))];
+const SERVICES: [(u16, Class); 3] =
+    [(RESP_PORT, class(5)), (HTTP_PORT, class(6)), (ETCD_PORT, class(5))];
 
 /// Names and origins of the classes.
 pub(super) const CLASS: [(&str, Origin); CLASSES] = [

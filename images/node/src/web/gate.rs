@@ -51,11 +51,11 @@ fn refused(response: Response, user: &str, reason: Denied) -> Refused {
 /// The rules of access of one node.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    access: Access,
+    pub(crate) access: Access,
     pub(crate) policy: Arc<Policy>,
     /// Whether the policy is known to be out of date.
     pub(crate) is_owner_only: bool,
-    own: NodeId,
+    pub(crate) own: NodeId,
     /// The nodes of the cluster and their URLs, in ascending order.
     nodes: Vec<(NodeId, String)>,
     /// On a routed network, where the URLs follow the addresses: the DNS names of nodes.
@@ -111,7 +111,6 @@ impl Gate {
     }
 
     /// Where etcd clients reach a member, if that is known.
-    #[expect(dead_code, reason = "for the member list")]
     pub(crate) fn etcd_url(&self, node: NodeId) -> Option<String> {
         let (_, http_url) = self.nodes.iter().find(|(id, _)| *id == node)?;
         self.access.etcd_url(node, http_url, self.policy.is_locked())

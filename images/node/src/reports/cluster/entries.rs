@@ -13,7 +13,7 @@ use replica::SETTINGS;
 use sessions::Entry;
 use shell::{Listing, Value};
 
-use crate::machines::STORE;
+use crate::machines::{ETCD, STORE};
 use crate::services;
 
 /// The number of entries that are listed by default, and at most.
@@ -61,6 +61,7 @@ fn describe(payload: &Payload, caller: &Caller) -> (&'static str, Option<usize>,
     };
     let (kind, purpose) = match command.machine() {
         STORE => ("store", ""),
+        ETCD => ("store", "a request of an etcd client"),
         SETTINGS => ("settings", "the settings of the cluster change"),
         id => services::of_machine(id)
             .map_or(("unknown", "a command of another service"), |(name, machine)| {

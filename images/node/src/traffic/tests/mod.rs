@@ -20,6 +20,7 @@ use crate::statistics::{ClientCounts, MachineReport};
 const NOW: Instant = Instant::ORIGIN;
 
 const NOBODY: ClientCounts = ClientCounts {
+    etcd: None,
     outgoing: 0,
     connection_bytes: 0,
     rejected: 0,
