@@ -1,6 +1,6 @@
 //! Copies the source of Lua from Cargo's registry, applies `lua.patch`, and compiles it with `c/unit.c`.
 //!
-//! The build logic of `lua-src` is of no use here: it needs a C library, and does not know the image's target.
+//! The build logic of `lua-src` needs a C library, and does not know the image's target.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

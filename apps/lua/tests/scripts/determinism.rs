@@ -45,7 +45,8 @@ fn earlier_runs_leave_no_trace() {
             let arguments = [1, 10, 100].map(|digit| values[choice / digit % 10]);
             let arguments = arguments.join(",").replace(",nil", "");
             scripts.push(format!(
-                "local r = {{}} for _, f in pairs({library}) do r[#r + 1] = {{pcall(f, {arguments})}} end return r"
+                "local r = {{}} for _, f in pairs({library}) do
+                 r[#r + 1] = {{pcall(f, {arguments})}} end return r"
             ));
         }
     }

@@ -109,8 +109,9 @@ fn numbers_have_the_same_text() {
         for flags in ["", "-", "+", " ", "#", "0", "+0", "#0", "-0"] {
             scripts.extend(["", "12", ".0", ".1", "20.3", ".17", "99.99"].map(|size| {
                 format!(
-                    "local r = '' for _, x in ipairs{{0, tonumber('-0'), 1, -1, 0.5, 1.5, 2.5, 25, 0.125, -255.75,
-                     1/3, 1e-4, 9.9e-5, 999999, 1e6, 1e14, 1e15, 1798761600.123456, 2^53, 2^63, 5e-324, {large}}}
+                    "local r = '' for _, x in ipairs{{0, tonumber('-0'), 1, -1, 0.5, 1.5, 2.5, 25,
+                     0.125, -255.75, 1/3, 1e-4, 9.9e-5, 999999, 1e6, 1e14, 1e15, 1798761600.123456,
+                     2^53, 2^63, 5e-324, {large}}}
                      do r = r .. string.format('%{flags}{size}{letter}|', x) end return r"
                 )
             }));
