@@ -18,6 +18,7 @@ mod entry;
 mod envelope;
 mod flow;
 mod forward;
+mod grpc;
 mod header;
 mod histogram;
 mod http;
@@ -140,6 +141,8 @@ pub(crate) const ALL: &[Target] = &[
         bootdisk::run,
     ),
     target("http", "requests: cut anywhere they are the same", 100_000, http::run),
+    target("grpc", "clients of gRPC and its gateway: no call is left", 10_000, grpc::connection),
+    target("protobuf", "messages as JSON: what is read is written back", 20_000, grpc::json),
     target("store", "a disk image: read back or reported, never anything else", 1_500, store::run),
     target("console", "keys and requests: the screen stays in order", 15_000, console::run),
     target(
