@@ -69,7 +69,8 @@ impl Connection {
     }
 
     /// Takes bytes from the client, and returns how many. The owner polls the events and offers the rest
-    /// again. If none is taken even then, it waits for output to leave, a message to be taken or a call to end.
+    /// again. If none is taken even then, it waits for output to leave, a message to be taken or a call to
+    /// end.
     pub fn receive(&mut self, bytes: &[u8], now: Instant) -> usize {
         let serial = match &mut self.wire {
             Wire::Http1(serial) => serial,

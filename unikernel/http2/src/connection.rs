@@ -110,8 +110,8 @@ impl Connection {
         connection
     }
 
-    /// The same for clients of gRPC. They cancel calls whose deadlines pass, all at once and again and again, so
-    /// the limit on floods grows with the streams. Their deadlines also fill any table, so it gets 2 KiB.
+    /// The same for clients of gRPC. They cancel calls whose deadlines pass, all at once and again and again,
+    /// so the limit on floods grows with the streams. Their deadlines also fill any table, so it gets 2 KiB.
     pub fn server_for_grpc(streams_max: usize) -> Connection {
         let mut connection = Connection::server_for(streams_max, PROXY_HEAD_MAX_BYTES);
         connection.allowance = Allowance::new(streams_max.div_ceil(STREAMS_MAX) as u32);

@@ -132,8 +132,9 @@ impl Connection {
         self.remove_if_finished(index);
     }
 
-    /// Sends the final head of a response, or its trailers: fields that are already `encoded` without the dynamic
-    /// table, and then the others. They must be short, because they are sent however much output waits.
+    /// Sends the final head of a response, or its trailers: fields that are already `encoded` without the
+    /// dynamic table, and then the others. They must be short, because they are sent however much output
+    /// waits.
     pub fn send_block(&mut self, stream: StreamId, encoded: &[u8], others: &Fields, body: Body) {
         let Some(index) = self.find(stream).filter(|it| self.streams[*it].sending != Phase::Ended)
         else {
@@ -150,7 +151,8 @@ impl Connection {
         self.remove_if_finished(index);
     }
 
-    /// Sends a prefix and data of a response in one frame, if there is capacity for all. Returns whether it has.
+    /// Sends a prefix and data of a response in one frame, if there is capacity for all. Returns whether it
+    /// has.
     pub fn send_whole<const N: usize>(
         &mut self,
         stream: StreamId,

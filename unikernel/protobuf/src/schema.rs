@@ -138,7 +138,9 @@ macro_rules! messages {
                 is_repeated: $crate::messages!(@$count).0,
                 is_item: $crate::messages!(@$count).1,
                 name: $name,
-                value: $crate::Type::$type $(($bytes))? $((&(&[$($variant),*] as &[&str])))? $((&super::$nested::SCHEMA))?,
+                value: $crate::Type::$type $(($bytes))?
+                    $((&(&[$($variant),*] as &[&str])))?
+                    $((&super::$nested::SCHEMA))?,
             }),*]);
         }
     )*};
