@@ -31,6 +31,8 @@ const COPIED_BYTES_PER_STEP: usize = 8;
 const SKIPPED_BYTES_PER_STEP: usize = 32;
 /// A collection is charged as if it had an element in every 32 bytes.
 const ELEMENT_STEPS: usize = 8;
+/// An element of a list has one part, and is never compared.
+const LIST_ELEMENT_STEPS: usize = 3;
 /// For each key that `KEYS` visits.
 const LISTED_STEPS: usize = 24;
 /// For each `KEYS`, which may compare so many bytes with its pattern.
@@ -95,10 +97,10 @@ impl KvMachine {
         match command {
             Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)) => {
                 let bytes = length(call.key());
+                let each =
+                    if call.spec.group == "list" { LIST_ELEMENT_STEPS } else { ELEMENT_STEPS };
                 let matching = if call.name().ends_with("scan") { 4 * bytes } else { 0 };
-                bytes / COPIED_BYTES_PER_STEP
-                    + (bytes / 32).min(ELEMENTS_MAX) * ELEMENT_STEPS
-                    + matching
+                bytes / COPIED_BYTES_PER_STEP + (bytes / 32).min(ELEMENTS_MAX) * each + matching
             }
             Command::Read(Read::GetRange(key, _) | Read::GetBit(key, _)) => {
                 length(key) / SKIPPED_BYTES_PER_STEP

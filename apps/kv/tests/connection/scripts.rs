@@ -124,9 +124,9 @@ fn the_cache_is_bounded_and_keeps_loaded_scripts_longest() {
     server.ask(1, &eval("--255"));
     assert_eq!(["--0", "--1", "--loaded"].map(|it| is_cached(server, it)), [false, true, true]);
     let long = |n| format!("{}{n}", "-".repeat(lua::SOURCE_MAX_BYTES - 1));
-    (0..5).for_each(|n| _ = server.ask(1, &format!("SCRIPT LOAD {}", long(n))));
-    server.ask(1, &eval(&long(5)));
-    assert_eq!([0, 1, 4, 5].map(|n| is_cached(server, &long(n))), [false, true, true, false]);
+    (0..9).for_each(|n| _ = server.ask(1, &format!("SCRIPT LOAD {}", long(n))));
+    server.ask(1, &eval(&long(9)));
+    assert_eq!([0, 1, 8, 9].map(|n| is_cached(server, &long(n))), [false, true, true, false]);
     assert!(server.ask(1, &eval(&long(10))).contains("longer than"));
 }
 
@@ -147,4 +147,12 @@ fn snapshots_have_scripts_and_collections() {
         assert_eq!(copy.digest(), digest);
         assert_eq!(copy.script_bytes() == 0, lines == "SCRIPT FLUSH");
     }
+}
+
+#[test]
+fn a_script_can_bisect_a_long_moving_window() {
+    let mut server = Server::with_types(1);
+    server.ask(1, &format!("LPUSH k{}", " 1798000000.1234567".repeat(3_000)));
+    let line = eval("for i=1,14 do tonumber(redis.call('lindex','k',-i)) end return 1");
+    assert_eq!(server.ask(1, &line), ":1");
 }
