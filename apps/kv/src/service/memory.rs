@@ -112,10 +112,11 @@ impl KvService {
         self.relieve();
     }
 
-    /// The memory for commands and replies that scripts leave.
+    /// The memory for commands and replies that scripts and the list of changes leave.
     #[inline(always)]
     fn buffers_max(&self) -> usize {
-        let left = self.memory.limits.buffers.saturating_sub(self.machine.script_bytes());
+        let taken = self.machine.script_bytes() + self.machine.keyspace().history_heap_bytes();
+        let left = self.memory.limits.buffers.saturating_sub(taken);
         left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES)
     }
 
