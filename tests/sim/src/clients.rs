@@ -8,6 +8,7 @@ use kv::Reply;
 use node::RequestId;
 
 use crate::counts::{Counts, Kind};
+use crate::etcd::EtcdEvent;
 use crate::ledger::Entries;
 use crate::linearizability::{self, Call, Operation, Outcome};
 
@@ -15,6 +16,8 @@ use crate::linearizability::{self, Call, Operation, Outcome};
 const KEYS: u64 = 4;
 /// The key that represents the counter of the example service, which has its own state machine.
 const VISITS: u64 = KEYS;
+/// The key that represents a field of a hash.
+const HASH: u64 = KEYS + 1;
 /// One request in this many is for the example service …
 const VISITS_EVERY: u64 = 24;
 /// … and for the ledger, if there is one.
@@ -23,18 +26,25 @@ const LEDGER_EVERY: u64 = 12;
 /// call to a node that is down takes as long as most runs, so other runs have none.
 const ECHO_EVERY: u64 = 16;
 /// The key that represents the echo service.
-const ECHO: u64 = KEYS + 2;
+const ECHO: u64 = KEYS + 3;
 /// Maximum length of a text for the echo service. It exceeds the buffers of a connection.
 const ECHO_MAX_BYTES: i64 = 40_000;
 /// The key that represents the ledger.
-const LEDGER: u64 = KEYS + 1;
+const LEDGER: u64 = KEYS + 2;
 /// In such runs, one request in this many also writes or reads a long value, which spans several log entries
 /// and several parts of a snapshot. Other runs are faster without.
 const LONG_EVERY: u64 = 10;
 /// The key of the long value.
-const LONG: u64 = KEYS + 3;
+const LONG: u64 = KEYS + 4;
 /// Maximum length of a long value.
 const LONG_MAX_BYTES: u64 = 200_000;
+
+/// How lock libraries release a lock.
+const DELETE_IF: &str =
+    "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
+/// Exceeds the limit on memory, or sometimes that on steps, which takes longer.
+const ABORT: &str = "redis.call('del', KEYS[1]) redis.call('set', KEYS[1], ARGV[1]) \
+    while ARGV[1] % 16000 == 0 do end return string.rep('x', 1e6)";
 
 /// A request of a client: an operation on a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,10 +83,17 @@ pub struct Clients {
     clients: Vec<Client>,
     histories: BTreeMap<u64, Vec<Call>>,
     next_value: i64,
+    /// The last value of each shared key that a client has heard of.
+    heard: [i64; KEYS as usize],
     counts: Counts,
 }
 
 impl Question {
+    /// The name of a shared key.
+    pub fn name(self) -> String {
+        format!("key{}", self.key)
+    }
+
     /// The words of the command.
     pub fn words(self) -> Vec<Bytes> {
         if self.key == VISITS {
@@ -96,8 +113,18 @@ impl Question {
         if self.key == LONG {
             return vec![Bytes::from_static(b"GET"), Bytes::from_static(b"long")];
         }
-        let name = format!("key{}", self.key);
+        let name = self.name();
+        let eval = |script: &str, value: i64| {
+            vec!["EVAL".into(), script.into(), "1".into(), self.name(), value.to_string()]
+        };
+        let hash = |line: &str| line.split(' ').map(String::from).collect();
         let words = match self.operation {
+            Operation::Get if self.key == HASH => hash("HGET hash field"),
+            Operation::Increment if self.key == HASH => hash("HINCRBY hash field 1"),
+            Operation::Delete if self.key == HASH => hash("HDEL hash field"),
+            Operation::DeleteIf(value) => eval(DELETE_IF, value),
+            Operation::Abort(value) => eval(ABORT, value),
+            Operation::Swap(..) => unreachable!("only etcd clients do that"),
             Operation::Get => vec!["GET".into(), name],
             Operation::Set(value) => vec!["SET".into(), name, value.to_string()],
             Operation::SetIfAbsent(value) => {
@@ -120,6 +147,7 @@ impl Clients {
             clients: vec![Client::default(); clients],
             histories: BTreeMap::new(),
             next_value: 0,
+            heard: Default::default(),
             counts: Counts::default(),
         }
     }
@@ -189,6 +217,72 @@ impl Clients {
         Question { key: self.prng.below(KEYS), operation: Operation::Get }
     }
 
+    /// A shared key, the value that it probably has, and a new one.
+    fn draw_values(&mut self) -> (u64, i64, i64) {
+        let key = self.prng.below(KEYS);
+        self.next_value += 1;
+        (key, self.heard[key as usize], self.next_value * 1_000)
+    }
+
+    /// A request with a script, or for the hash.
+    pub fn next_script_or_hash(&mut self) -> Question {
+        let (key, old, new) = self.draw_values();
+        let (key, operation) = match self.prng.below(8) {
+            0..2 => (key, Operation::DeleteIf(old)),
+            2..4 => (key, Operation::Abort(new)),
+            4..6 => (HASH, Operation::Increment),
+            6 => (HASH, Operation::Get),
+            _ => (HASH, Operation::Delete),
+        };
+        Question { key, operation }
+    }
+
+    /// A request for a client of another protocol.
+    pub fn next_shared(&mut self, compares_values: bool) -> Question {
+        let (key, old, new) = self.draw_values();
+        let operation = match self.prng.below(if compares_values { 11 } else { 8 }) {
+            0..4 => Operation::Get,
+            4..6 => Operation::Set(new),
+            6 => Operation::SetIfAbsent(new),
+            7 => Operation::Delete,
+            8 => Operation::DeleteIf(old),
+            _ => Operation::Swap(old, new),
+        };
+        Question { key, operation }
+    }
+
+    /// Adds a call to the history of its key, and returns its place there.
+    pub fn record(&mut self, question: Question, now: Instant) -> usize {
+        let history = self.histories.entry(question.key).or_default();
+        history.push(Call { operation: question.operation, called: now, answered: None });
+        history.len() - 1
+    }
+
+    /// Records the outcome of such a call.
+    pub fn note_outcome(
+        &mut self,
+        question: Question,
+        call: usize,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        let Question { key, operation } = question;
+        self.histories.entry(key).or_default()[call].answered = Some((now, outcome));
+        self.counts.increment(if operation == Operation::Get { Kind::Reads } else { Kind::Writes });
+        let kind = match (key, operation, outcome) {
+            (VISITS, ..) => Kind::ServiceCommands,
+            (HASH, ..) => Kind::Etcd(EtcdEvent::HashCalls),
+            (_, Operation::Abort(_), _) => Kind::Etcd(EtcdEvent::ScriptsAborted),
+            (_, Operation::Swap(..), Outcome::Stored(true)) => Kind::Etcd(EtcdEvent::Swaps),
+            (_, Operation::DeleteIf(_), Outcome::Deleted(true)) => Kind::Etcd(EtcdEvent::Releases),
+            (_, Operation::Set(value), _) | (.., Outcome::Value(Some(value))) => {
+                return self.heard[key as usize] = value;
+            }
+            _ => return,
+        };
+        self.counts.increment(kind);
+    }
+
     /// Records that a client has sent a request to a node.
     pub fn note_call(
         &mut self,
@@ -198,9 +292,7 @@ impl Clients {
         question: Question,
         now: Instant,
     ) {
-        let history = self.histories.entry(question.key).or_default();
-        history.push(Call { operation: question.operation, called: now, answered: None });
-        let pending = Pending { node, request, question, call: history.len() - 1 };
+        let pending = Pending { node, request, question, call: self.record(question, now) };
         self.clients[client].pending = Some(pending);
     }
 
@@ -225,15 +317,7 @@ impl Clients {
             return Some(client);
         }
         match outcome_of(question.operation, reply) {
-            Some(outcome) => {
-                let history = self.histories.entry(question.key).or_default();
-                history[call].answered = Some((now, outcome));
-                let is_read = question.operation == Operation::Get;
-                self.counts.increment(if is_read { Kind::Reads } else { Kind::Writes });
-                if question.key == VISITS {
-                    self.counts.increment(Kind::ServiceCommands);
-                }
-            }
+            Some(outcome) => self.note_outcome(question, call, outcome, now),
             None => self.note_unknown(client, question),
         }
         Some(client)
@@ -342,7 +426,12 @@ fn outcome_of(operation: Operation, reply: &Reply) -> Option<Outcome> {
         (Operation::SetIfAbsent(_), Reply::Ok) => Some(Outcome::Stored(true)),
         (Operation::SetIfAbsent(_), Reply::Nil) => Some(Outcome::Stored(false)),
         (Operation::Increment, Reply::Integer(number)) => Some(Outcome::Number(*number)),
-        (Operation::Delete, Reply::Integer(count)) => Some(Outcome::Deleted(*count == 1)),
+        (Operation::Abort(_), Reply::Error(text)) if text.ends_with(b"nothing was changed") => {
+            Some(Outcome::Done)
+        }
+        (Operation::Delete | Operation::DeleteIf(_), Reply::Integer(count)) => {
+            Some(Outcome::Deleted(*count == 1))
+        }
         (_, Reply::Error(text)) if UNKNOWN.iter().any(|code| text.starts_with(code)) => None,
         (operation, reply) => panic!("{operation:?} was answered {reply:?}"),
     }

@@ -2,6 +2,7 @@
 
 use simkit::{FrameEvent, counters};
 
+use crate::etcd::EtcdEvent;
 use crate::mesh::MeshEvent;
 
 /// How often each kind of event occurred.
@@ -203,6 +204,8 @@ counters! {
         PipesMoved,
         /// Connections that a fault has cut.
         StreamsCut,
+        /// What happens in runs with etcd clients.
+        Etcd(EtcdEvent) in EtcdEvent::all(),
         /// Changes to the mesh, and requests through it.
         Mesh(MeshEvent) in MeshEvent::all(),
     }

@@ -15,8 +15,8 @@
 //!
 //! In a [`scenario`], a text file takes the place of the random faults.
 //!
-//! Some runs also have [`containers`], or traffic through the [`mesh`]. The ledger's consensus also has a
-//! simulator of its own, with Byzantine replicas: [`byzantine`].
+//! Some runs also have [`containers`], [`etcd`] clients, or traffic through the [`mesh`]. The ledger's
+//! consensus also has a simulator of its own, with Byzantine replicas: [`byzantine`].
 //!
 //! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
@@ -29,6 +29,7 @@ pub mod clock;
 pub mod containers;
 pub mod counts;
 pub mod disk;
+pub mod etcd;
 pub mod http;
 pub mod ledger;
 pub mod linearizability;

@@ -22,6 +22,12 @@ pub enum Operation {
     Increment,
     /// `DEL`.
     Delete,
+    /// Replaces the first number, if the key has it, by the second.
+    Swap(i64, i64),
+    /// Deletes the key if it has this number.
+    DeleteIf(i64),
+    /// A script that sets a number, and then exceeds a limit.
+    Abort(i64),
 }
 
 /// The answer to an operation.
@@ -74,6 +80,11 @@ fn execute(register: Register, operation: Operation) -> (Register, Outcome) {
             (Some(number), Outcome::Number(number))
         }
         Operation::Delete => (None, Outcome::Deleted(register.is_some())),
+        Operation::Swap(old, new) if register == Some(old) => (Some(new), Outcome::Stored(true)),
+        Operation::Swap(..) => (register, Outcome::Stored(false)),
+        Operation::DeleteIf(old) if register == Some(old) => (None, Outcome::Deleted(true)),
+        Operation::DeleteIf(_) => (register, Outcome::Deleted(false)),
+        Operation::Abort(_) => (register, Outcome::Done),
     }
 }
 
@@ -180,7 +191,8 @@ impl<'a> Search<'a> {
                 continue;
             }
             let (after, outcome) = execute(self.register, call.operation);
-            if call.answered.is_some_and(|(_, answer)| answer != outcome) {
+            // Without an answer and without an effect, it may as well not have happened.
+            if call.answered.map_or(after == self.register, |(_, answer)| answer != outcome) {
                 continue;
             }
             self.done[index] = true;

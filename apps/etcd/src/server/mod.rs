@@ -23,8 +23,8 @@ use core::fmt;
 
 use base::{Duration, IdMap, Instant, limits};
 use etcdapi::{METHODS, Method};
-use kv::KvService;
 use kv::service::ClientId;
+use kv::{KvService, Mutant};
 use sessions::{Completion, PREFIX_BYTES, Ticket};
 
 use crate::error::Error;
@@ -213,6 +213,9 @@ impl Server {
             is_restoring: machine.is_restoring(),
             is_cut_off: self.cut_off_at.is_some_and(|at| at <= now),
         };
+        if machine.has_bug(Mutant::SnapshotsRewindWatches) && self.situation.is_restoring {
+            self.interests.revision = machine.keyspace().oldest_in_memory();
+        }
         if core::mem::replace(&mut self.situation, situation) != situation {
             calls.wake_all(|_| true);
         }

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use etcdapi::{Method, campaign_request};
 use keyspace::Keys;
+use kv::Mutant;
 
 use super::election::{self, Candidate, Observer};
 use super::interests::Interests;
@@ -47,6 +48,7 @@ impl Task {
                 },
                 Task::Write(request) => write(turn, request)?,
                 Task::Read { request, is_serializable } => {
+                    *is_serializable |= turn.machine().has_bug(Mutant::RangesSkipConfirmation);
                     turn.await_data(*is_serializable)?;
                     read(turn, request)?
                 }
@@ -141,7 +143,8 @@ fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>) -> Result<Task, Stop> {
         return Ok(Task::Campaign(Candidate::new(reply)));
     }
     let (revision, body) = split_reply(&reply);
-    let mut out = turn.header(revision);
+    let is_shared = turn.machine().has_bug(Mutant::WritesShareRevisions);
+    let mut out = turn.header(if is_shared { turn.revision() } else { revision });
     out.extend_from_slice(body);
     drop(reply);
     turn.send(&out);

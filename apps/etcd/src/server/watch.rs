@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use etcdapi::watch_create_request as request;
 use etcdapi::watch_response::{FRAGMENT, WATCH_ID};
 use keyspace::{Change, Keys};
-use kv::KvMachine;
+use kv::{KvMachine, Mutant};
 use protobuf::Message;
 
 use super::turn::{STEP_BYTES, STEP_WORK, Turn};
@@ -75,7 +75,10 @@ impl Watch {
         let cells = machine.keyspace().cells();
         let is_wanted = !self.skips[usize::from(change.new.is_none())]
             && self.keys().include(&|bound| cells.key(change.item()).compare(bound));
-        is_wanted.then(|| Event::of(machine, change, self.wants_previous))
+        let is_lost = machine.has_bug(Mutant::CompactionLosesDeletions)
+            && change.new.is_none()
+            && change.revision(cells) == machine.keyspace().revisions().compacted;
+        (is_wanted && !is_lost).then(|| Event::of(machine, change, self.wants_previous))
     }
 
     /// Chooses the next events.

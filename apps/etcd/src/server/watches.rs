@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use etcdapi::watch_response::{CANCEL_REASON, CANCELED, COMPACT_REVISION, CREATED, WATCH_ID};
 use etcdapi::{watch_cancel_request, watch_create_request, watch_request};
 use keyspace::Keys;
+use kv::Mutant;
 use protobuf::{Encoder, Message};
 
 use super::interests::{Interests, place_of};
@@ -85,6 +86,9 @@ impl Watches {
             turn.await_room()?;
             turn.work += 4;
             let has_answered = self.batch.is_none() && self.answer_request(turn)?;
+            if turn.machine().has_bug(Mutant::ProgressOvertakesEvents) && has_answered {
+                self.report_progress(turn);
+            }
             if !self.catch_up(turn)? && !self.report_progress(turn) && !has_answered {
                 return Err(Stop::Later);
             }
@@ -115,6 +119,7 @@ impl Watches {
                     respond(turn, turn.revision(), &[(WATCH_ID, id), (CANCELED, 1)]);
                 }
             }
+            _ if turn.machine().has_bug(Mutant::ProgressIsIgnored) => {}
             Ok(watch_request::PROGRESS_REQUEST) => self.is_progress_requested = true,
             _ => {}
         }
@@ -123,7 +128,10 @@ impl Watches {
 
     fn create(&mut self, turn: &mut Turn<'_>, request: &[u8]) {
         turn.rest();
-        let (revision, watch) = (turn.revision(), Watch::new(request, turn.revision()));
+        let (revision, mut watch) = (turn.revision(), Watch::new(request, turn.revision()));
+        if turn.machine().has_bug(Mutant::CompactedWatchesGoOn) {
+            watch.seen = watch.seen.max(turn.machine().keyspace().revisions().dropped);
+        }
         let id = match self.admit(
             turn,
             &watch,
@@ -191,9 +199,14 @@ impl Watches {
         if !watch.send(id, &mut batch, turn) {
             self.batch = Some(batch);
             self.behind.push_front((id, seen));
-        } else if watch.seen < turn.revision() {
+        } else if watch.seen < turn.revision() && !turn.machine().has_bug(Mutant::SlowWatchesSkip) {
             self.behind.push_back((id, watch.seen));
         } else {
+            if turn.machine().has_bug(Mutant::SnapshotsRewindWatches)
+                && watch.seen == turn.revision()
+            {
+                watch.seen = 0;
+            }
             turn.interests.add((place_of(watch.keys()), turn.call.number, id));
         }
         Ok(true)

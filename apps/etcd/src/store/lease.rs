@@ -10,7 +10,7 @@ use etcdapi::{
     lease_leases_response, lease_revoke_request, lease_status, lease_time_to_live_request,
 };
 use keyspace::{Keys, LEASE_CELLS, Lease, position_of};
-use kv::KvMachine;
+use kv::{KvMachine, Mutant};
 
 use crate::encode::{begin, nested, numbers};
 use crate::error::Error;
@@ -89,7 +89,9 @@ pub(crate) fn renew(
     numbers(out, &[(lease_keep_alive_response::ID, id)]);
     if let Some(lease) = machine.keyspace().lease(id) {
         check_keys(machine, caller, lease, rights::to_put)?;
-        machine.put_lease(id, lease.ttl);
+        if !machine.has_bug(Mutant::RenewalsAreLost) {
+            machine.put_lease(id, lease.ttl);
+        }
         numbers(out, &[(lease_keep_alive_response::TTL, lease.ttl)]);
     }
     Ok(())

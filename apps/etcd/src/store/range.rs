@@ -5,7 +5,7 @@ use core::cmp::Ordering;
 
 use etcdapi::range_response::{COUNT, KVS, MORE};
 use keyspace::{CellId, Keys, Revisions};
-use kv::KvMachine;
+use kv::{KvMachine, Mutant};
 
 use crate::encode::{Pair, numbers};
 use crate::error::Error;
@@ -43,7 +43,9 @@ impl Range<'_> {
         let Revisions { current, dropped, compacted } = machine.keyspace().revisions();
         let revision = self.revision.unwrap_or(current);
         Error::FutureRevision.unless(revision <= current)?;
-        Error::Compacted.unless(revision >= dropped.max(compacted)).map(|()| revision)
+        let is_local = machine.has_bug(Mutant::RangesReadLocalHistory)
+            && revision >= machine.keyspace().oldest_in_memory();
+        Error::Compacted.unless(is_local || revision >= dropped.max(compacted)).map(|()| revision)
     }
 
     fn is_filtered(&self) -> bool {

@@ -219,13 +219,16 @@ impl KvMachine {
         self.mutant = mutant;
     }
 
+    /// Whether this bug is planted.
     #[cfg(feature = "mutants")]
-    pub(crate) fn has_bug(&self, mutant: Mutant) -> bool {
+    pub fn has_bug(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
+    /// No bug is planted without the feature `mutants`.
     #[cfg(not(feature = "mutants"))]
-    pub(crate) const fn has_bug(&self, _mutant: Mutant) -> bool {
+    #[inline(always)]
+    pub const fn has_bug(&self, _mutant: Mutant) -> bool {
         false
     }
 

@@ -84,6 +84,9 @@ impl KvMachine {
                 reply
             }
             Err(limit) => {
+                if self.has_bug(crate::Mutant::ScriptsAreNotRolledBack) {
+                    self.keyspace.end_undo();
+                }
                 self.keyspace.roll_back();
                 self.events = events;
                 if limit == FULL { OUT_OF_MEMORY } else { Reply::error(limit.0) }

@@ -334,6 +334,9 @@ impl KvService {
     /// If `index` is not greater than that of the last entry.
     pub fn handle_skipped(&mut self, index: LogIndex, now: Instant) {
         self.machine.skip(index);
+        if self.machine.has_bug(crate::Mutant::ElectionsRenewLeases) {
+            crate::mutant::renew_leases(&mut self.machine);
+        }
         self.settle_down(now);
     }
 

@@ -32,6 +32,20 @@ pub struct Reading {
     pub terms: u64,
 }
 
+impl Reading {
+    /// The most that the cluster's clock may have counted since an earlier reading.
+    pub(crate) fn counted_max(self, since: Reading, drift_ppm: u64) -> Duration {
+        let ran = scaled(self.now.since(since.now), MILLION + drift_ppm);
+        ran + (self.small_jumps - since.small_jumps) + ROUNDING
+    }
+
+    /// Whether a time to live that began at an earlier reading must be over.
+    pub(crate) fn is_overdue(self, since: Reading, ttl: Duration, drift_ppm: u64) -> bool {
+        let excused = LATE_MAX + LATE_PER_TERM.times(self.terms - since.terms);
+        scaled(self.worked - since.worked, MILLION - drift_ppm) > ttl + excused
+    }
+}
+
 #[derive(Debug)]
 struct Lock {
     ttl: Duration,
@@ -90,8 +104,7 @@ impl Locks {
         for (key, lock) in self.locks.iter().filter(|(_, lock)| !lock.is_dated) {
             let Some(taken) = lock.taken else { continue };
             let (worked, ttl) = (at.worked - taken.worked, lock.ttl);
-            let excused = LATE_MAX + LATE_PER_TERM.times(at.terms - taken.terms);
-            let is_late = scaled(worked, MILLION - self.drift_ppm) > ttl + excused;
+            let is_late = at.is_overdue(taken, ttl, self.drift_ppm);
             assert!(!is_late, "locks: {key} of {ttl} expires late: it is there after {worked}");
         }
     }
@@ -115,8 +128,7 @@ impl Locks {
 impl Lock {
     /// The most that the cluster may have counted since the client asked.
     fn age_max(&self, at: Reading, drift_ppm: u64) -> Duration {
-        let ran = scaled(at.now.since(self.asked.now), MILLION + drift_ppm);
-        let age = ran + (at.small_jumps - self.asked.small_jumps) + ROUNDING;
+        let age = at.counted_max(self.asked, drift_ppm);
         if self.is_dated { age + (at.slept - self.asked.slept) + DATE_ERROR_MAX } else { age }
     }
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod containers;
+mod etcd;
 mod fault;
 mod mesh;
 mod operators;
@@ -67,6 +68,8 @@ pub struct Plan {
     pub first_start_with_key: Option<u64>,
     /// Whether a client takes locks, whose expiry is checked.
     pub has_locks: bool,
+    /// Whether there are [etcd clients](crate::etcd), and Redis clients use scripts and a hash.
+    pub has_etcd: bool,
     /// If users run containers: after one in how many of its slices a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
     /// What the work of nodes costs, if they share a processor. Otherwise it takes no time.
@@ -110,6 +113,7 @@ impl Plan {
     pub fn with_profile(seed: u64, profile: Option<Profile>) -> Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
+        let drawn = if etcd::is_drawn(seed) { Profile::Etcd } else { drawn };
         let drawn = if overload::is_drawn(seed) { Profile::Overload } else { drawn };
         let drawn = if operators::is_drawn(seed) { Profile::Operators } else { drawn };
         let drawn = if containers::is_drawn(seed) { Profile::Containers } else { drawn };
@@ -122,6 +126,7 @@ impl Plan {
         // from a given profile change the plan, and expect the store alone.
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
+        plan.has_etcd |= !is_given && profile.allows_etcd() && etcd::has_clients(seed);
         if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
             plan.tuning.admission_timeout = node::admission::ADMISSION_TIMEOUT;
         }
@@ -186,6 +191,7 @@ impl Plan {
             has_ledger: false,
             first_start_with_key: None,
             has_locks: false,
+            has_etcd: false,
             restores_every: None,
             load: None,
         }
@@ -205,9 +211,9 @@ impl Plan {
         ]);
     }
 
-    /// Whether the nodes have a second network interface, for users of containers or of the mesh.
+    /// Whether the nodes have a second network interface, for users of containers, the mesh or etcd's API.
     pub fn has_outside(&self) -> bool {
-        self.restores_every.is_some() || self.profile == Profile::Mesh
+        self.restores_every.is_some() || self.profile == Profile::Mesh || self.has_etcd
     }
 
     /// Draws the next random fault.

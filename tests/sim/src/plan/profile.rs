@@ -66,6 +66,8 @@ pub enum Profile {
     Overload,
     /// Requests through the mesh, while its registry changes and nodes fail. No seed selects it by itself.
     Mesh,
+    /// etcd clients, scripts, and listeners of all protocols, while nodes fail and catch up by snapshot.
+    Etcd,
 }
 
 impl Profile {
@@ -131,6 +133,7 @@ impl Profile {
             Profile::Large => shape_large(plan),
             Profile::Containers => super::containers::shape(plan, prng),
             Profile::Backups => super::backups::shape(plan, prng),
+            Profile::Etcd => super::etcd::shape(plan, prng),
             Profile::Mesh => super::mesh::shape(plan, prng),
             Profile::Overload => super::overload::shape(plan, prng),
             Profile::Operators => super::operators::shape(plan, prng),

@@ -4,6 +4,7 @@ mod backups;
 mod containers;
 mod corruption;
 mod damage;
+mod etcd;
 mod event;
 mod faults;
 mod intruder;
@@ -31,6 +32,7 @@ use crate::clients::Clients;
 use crate::containers::Users;
 use crate::containers::placements::Placements;
 use crate::counts::{Counts, Kind};
+use crate::http::Host;
 use crate::machine::Machine;
 use crate::mesh::Workload;
 use crate::plan::{Plan, Profile, node};
@@ -101,6 +103,10 @@ pub struct World {
     streams: streams::Streams,
     /// The users and backends of the mesh, if the plan has any.
     mesh: Option<Workload>,
+    /// The etcd clients, if the plan has any.
+    etcd: Option<crate::etcd::Workload>,
+    /// Their machine, unless they share that of the users of containers.
+    etcd_host: Option<Host>,
     /// The backup that is being taken, or waits to be restored.
     backup: Option<backups::Job>,
     /// The files of the ledgers of earlier clusters, with their keys.
@@ -166,6 +172,9 @@ impl World {
             placements: Placements::default(),
             streams: streams::Streams::default(),
             mesh: (plan.profile == Profile::Mesh).then(|| Workload::new(prng.fork())),
+            etcd: plan.has_etcd.then(|| crate::etcd::Workload::new(&plan, bug, &mut prng)),
+            etcd_host: (plan.has_etcd && plan.restores_every.is_none())
+                .then(|| Host::new(seed, Vec::new())),
             backup: None,
             earlier_ledgers: Vec::new(),
             time: time::Time::new(&plan),

@@ -18,7 +18,9 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 impl World {
     /// The machine of the users.
     pub(super) fn host(&mut self) -> &mut Host {
-        if self.mesh.is_some() { &mut self.mesh().host } else { &mut self.users().host }
+        let (mesh, users) =
+            (self.mesh.as_mut().map(|it| &mut it.host), self.users.as_mut().map(|it| &mut it.host));
+        mesh.or(users).or(self.etcd_host.as_mut()).expect("the plan has users")
     }
 
     /// Lets the users work, and sends their frames.
@@ -27,10 +29,11 @@ impl World {
         let id = self.machine(id).is_ready().then_some(id);
         if let Some(mesh) = &mut self.mesh {
             mesh.advance(id.filter(|_| are_busy), now);
-        } else {
+        } else if self.users.is_some() {
             self.users().advance(id, are_busy, now);
             self.serve_streams(id.filter(|_| are_busy));
         }
+        self.serve_etcd();
         for frame in self.host().flush(now) {
             let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
             for to in self.ids().filter(is_for) {

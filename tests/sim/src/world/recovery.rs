@@ -103,6 +103,7 @@ impl World {
         self.ids().for_each(|id| self.ask(id));
         let asked = self.now;
         self.outlast_locks();
+        self.check_etcd();
         let start = start + self.now.since(asked);
         self.run_while(AGREEMENT, |world| !world.is_agreed());
         assert!(self.is_agreed(), "liveness: no agreement: {:?}", self.states());
@@ -265,7 +266,7 @@ impl World {
         for client in 0..self.clients.len() {
             self.queue.push(self.now, Event::Client { client });
         }
-        if self.plan.has_locks {
+        if self.plan.has_locks || self.plan.has_etcd {
             self.queue.push(self.now, Event::Locks);
         }
         if self.plan.has_outside() {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use kv::KvService;
+use kv::machine::TYPES_VERSION;
 use net::addresses::node_of_mac;
 use node::{Nic, Node, Output};
 use raft::{Configuration, RaftNode};
@@ -20,6 +21,8 @@ use crate::trace::{self, Label, messages};
 /// How often the services' own invariants are checked, in steps. That check reads all data of the services,
 /// which takes longer than a step.
 const INVARIANTS_EVERY: u64 = 16;
+/// After one entry in this many, the whole histories of the nodes are compared.
+const HISTORY_DIGEST_EVERY: u64 = 8;
 
 /// With more steps at one instant, a node wakes itself in an endless loop.
 const STEPS_AT_ONCE_MAX: u64 = 100_000;
@@ -168,8 +171,11 @@ impl World {
             return self.wake_client(client);
         }
         let local = machine.local(now);
+        let has_scripts = self.plan.has_etcd
+            && machine.kv().is_some_and(|kv| kv.machine().settings().version >= TYPES_VERSION);
         let question = match own_node {
             Some(_) => self.clients.next_read(),
+            None if has_scripts && self.prng.chance(1, 4) => self.clients.next_script_or_hash(),
             None => self.clients.next_question(client),
         };
         if let Some(node) = self.node_mut(id) {
@@ -354,8 +360,9 @@ impl World {
             let agree = |configuration| is_majority(configuration, holders);
             agree(raft.configuration()) || agree(raft.final_configuration())
         };
-        let news = self.checkers.look(&look, content, || kv.machine().digest(), has_quorum);
+        let news = self.checkers.look(&look, content, || digest(kv), has_quorum);
         self.spans.look(&look, has_quorum);
+        self.inspect_log(id);
         self.handle_transitions(id, news);
     }
 
@@ -382,6 +389,15 @@ impl World {
             self.react(Moment::FirstCommitted, id);
         }
     }
+}
+
+/// A digest of the store. That of a history takes long, so after most entries its revisions stand for it.
+fn digest(kv: &KvService) -> u64 {
+    let keyspace = kv.machine().keyspace();
+    if keyspace.has_order() && !kv.applied().0.is_multiple_of(HISTORY_DIGEST_EVERY) {
+        return keyspace.revisions().current << 32 | keyspace.revisions().dropped;
+    }
+    kv.machine().digest()
 }
 
 /// The terms of a node's log, including the entries that only its snapshot has. `whole` is a buffer for them.

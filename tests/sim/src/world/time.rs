@@ -127,7 +127,7 @@ impl World {
         self.ids().filter(|_| clocks_go_on).for_each(|id| self.jump_clock_by(id, span));
     }
 
-    fn reading(&self) -> Reading {
+    pub(super) fn reading(&self) -> Reading {
         let Time { slept, small_jumps, worked, .. } = self.time;
         Reading {
             now: self.now,
@@ -148,7 +148,7 @@ impl World {
             self.time.worked = self.time.worked + TICK;
         }
         self.time.locks.check_lateness(self.reading());
-        if self.prng.chance(1, TICKS_PER_LOCK) {
+        if self.plan.has_locks && self.prng.chance(1, TICKS_PER_LOCK) {
             self.take_lock();
         }
         self.queue.push(self.now + TICK, Event::Locks);
@@ -210,6 +210,6 @@ impl World {
     }
 }
 
-fn words(line: &str) -> Vec<Bytes> {
+pub(super) fn words(line: &str) -> Vec<Bytes> {
     line.split(' ').map(|word| Bytes::from(word.to_string())).collect()
 }

@@ -88,6 +88,32 @@ found! {
     a_reset_of_a_tunnel_that_has_moved:
         Bug::Containers(ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers),
         "cut without a fault";
+    a_subscriber_that_is_not_told_of_a_snapshot:
+        Bug::Kv(kv::Mutant::SubscribersMissSnapshots), Some(Profile::Etcd), "subscribers";
+    a_script_that_is_not_rolled_back:
+        Bug::Kv(kv::Mutant::ScriptsAreNotRolledBack), Some(Profile::Etcd), "linearizability";
+    a_range_without_confirmation:
+        Bug::Kv(kv::Mutant::RangesSkipConfirmation), Some(Profile::Etcd), "real time";
+    two_writes_that_report_one_revision:
+        Bug::Kv(kv::Mutant::WritesShareRevisions), Some(Profile::Etcd), "that of another write";
+    a_progress_request_that_is_ignored:
+        Bug::Kv(kv::Mutant::ProgressIsIgnored), Some(Profile::Etcd), "a request is ignored";
+    progress_that_overtakes_events:
+        Bug::Kv(kv::Mutant::ProgressOvertakesEvents), Some(Profile::Etcd), "overtakes";
+    a_compacted_watch_that_gets_events:
+        Bug::Kv(kv::Mutant::CompactedWatchesGoOn), Some(Profile::Etcd), "one misses";
+    a_slow_watch_that_skips_events:
+        Bug::Kv(kv::Mutant::SlowWatchesSkip), Some(Profile::Etcd), "one misses";
+    a_deletion_that_is_lost_at_the_compacted_revision:
+        Bug::Kv(kv::Mutant::CompactionLosesDeletions), Some(Profile::Etcd), "misses the deletion";
+    a_watch_that_goes_back_after_a_snapshot:
+        Bug::Kv(kv::Mutant::SnapshotsRewindWatches), Some(Profile::Etcd), "goes back in time";
+    a_transaction_that_reads_what_only_some_nodes_have:
+        Bug::Kv(kv::Mutant::RangesReadLocalHistory), Some(Profile::Etcd), "state machine safety";
+    an_election_that_renews_leases:
+        Bug::Kv(kv::Mutant::ElectionsRenewLeases), Some(Profile::Etcd), "ends late";
+    a_renewal_that_is_lost:
+        Bug::Kv(kv::Mutant::RenewalsAreLost), Some(Profile::Etcd), "ends early";
 }
 
 /// A successor must be elected and must write within the few milliseconds by which the clocks disagree.
