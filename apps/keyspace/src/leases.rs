@@ -8,7 +8,7 @@ use core::cmp::Ordering;
 
 use super::cells::{CellId, Cells};
 use super::extension::{Link, Metadata, Number};
-use super::item::{Kind, NewItem, item_cells};
+use super::item::{Kind, NEVER, NewItem, item_cells};
 use super::keyspace::{Keyspace, tag_of};
 use super::tree;
 
@@ -45,7 +45,7 @@ impl Keyspace {
     /// As for [`Keyspace::put`].
     pub fn put_lease(&mut self, id: u64, ttl: u64, deadline_ms: u64) {
         let (key, modified) = (&id.to_be_bytes(), self.index);
-        let (tag, kind) = (tag_of(key), Kind::Lease);
+        let (tag, kind, deadline_ms) = (tag_of(key), Kind::Lease, deadline_ms.min(NEVER - 1));
         let new = NewItem { tag, kind, key, value_bytes: 0, deadline_ms, modified };
         let (item, _) = self.cells.begin_item(new);
         self.cells.extend(item, Metadata { created: ttl, ..Metadata::default() });

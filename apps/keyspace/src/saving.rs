@@ -108,6 +108,7 @@ impl Keyspace {
         require(
             !self.has_order() && self.live.len() == 0 && (1..=ALL_TAGS).contains(&ordered_below),
         )?;
+        require(last.0 < EXTENDED / 2)?;
         require(dropped.max(compacted) <= current && current <= last.0 && changes <= CHANGES_MAX)?;
         (self.ordered_below, self.history.freed) = (ordered_below, dropped);
         self.history.revisions = Revisions { current, dropped, compacted };

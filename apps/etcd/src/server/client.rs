@@ -33,6 +33,7 @@ pub(super) struct Client {
     pub(super) charged: (usize, usize),
     pub(super) has_moved: bool,
     pub(super) is_touched: bool,
+    pub(super) is_starved: bool,
 }
 
 impl Client {
@@ -49,6 +50,7 @@ impl Client {
             charged: (0, 0),
             has_moved: false,
             is_touched: false,
+            is_starved: false,
         }
     }
 

@@ -34,11 +34,14 @@ impl Candidate {
         Message(split_reply(&self.reply).1).get(campaign_response::LEADER).bytes
     }
 
-    /// The request that takes it out of the queue.
-    pub(super) fn resignation(&self) -> Vec<u8> {
+    /// The request that takes it out of the queue. A client that only asks again for what it holds keeps that.
+    pub(super) fn resignation(&self) -> Option<Vec<u8>> {
+        let joined = Fields::of(split_reply(&self.reply).1).positive(queue::JOINED)?;
         let mut request = Vec::new();
-        Encoder(&mut request).bytes(resign_request::LEADER, self.leader_key());
-        request
+        Encoder(&mut request)
+            .bytes(resign_request::LEADER, self.leader_key())
+            .integer(queue::JOINED, joined);
+        Some(request)
     }
 
     pub(super) fn forget_interests(&self, call: u64, interests: &mut Interests) {
@@ -117,7 +120,7 @@ impl Observer {
     }
 
     fn tell(&mut self, turn: &mut Turn<'_>) -> Result<(), Error> {
-        turn.work += STEP_WORK / 4;
+        turn.work += STEP_WORK / 4 + turn.machine().keyspace().count_present(self.queue.keys());
         let machine = turn.machine();
         let [Some(leader), _] = self.queue.survey(machine, self.seen, 0)? else { return Ok(()) };
         let pair = Pair::of(machine, leader);

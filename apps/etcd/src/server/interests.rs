@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 
 use keyspace::{Keys, Keyspace};
 
-/// After so many changes at once, all calls look for themselves, which they do in steps.
-const CHANGES_AT_ONCE_MAX: usize = 2_048;
+use super::turn::STEP_WORK;
+use crate::store::WORK_MAX;
+
 /// FNV-1a, which yields the hashes of all prefixes in one pass. A collision only wakes a call in vain.
 const EMPTY: u64 = 0xcbf2_9ce4_8422_2325;
 /// The lower bits of a place are the length of the prefix, and a flag for a whole key.
@@ -62,17 +63,24 @@ impl Interests {
             return;
         }
         let (changes, mut key) = (keyspace.changes_after(before), Vec::new());
-        if before < keyspace.oldest_in_memory() || changes.len() > CHANGES_AT_ONCE_MAX {
+        if before < keyspace.oldest_in_memory() {
             return self.end(0, u64::MAX, &mut |interest| wake(interest, before));
         }
+        // Beyond this, all calls look for themselves. They do that in steps, but each reads every change.
+        let (mut work, work_max) = (0, WORK_MAX.min(self.all.len() * STEP_WORK));
         for change in changes {
             keyspace.cells().copy_key(change.item(), &mut key);
             let wake = &mut |interest| wake(interest, change.revision(keyspace.cells()) - 1);
+            work += 1 + key.len() / 64;
+            if work > work_max {
+                return self.end(0, u64::MAX, wake);
+            }
             let (mut hash, mut hashed) = (EMPTY, 0);
             for length in 0..self.lengths.len().min(key.len() + 1) {
                 if self.lengths[length] > 0 {
                     (hash, hashed) = (extend(hash, &key[hashed..length]), length);
                     let place = hash << 16 | length as u64;
+                    work += 1;
                     self.end(place, place, wake);
                 }
             }

@@ -16,10 +16,12 @@ use crate::store;
 /// Our streams have this bit, and the number of a call. Calls do not wait for each other.
 pub(super) const STREAMS: u64 = 1 << 62;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// The numbers of tickets.
-const WRITE: u64 = 0;
-const READ: u64 = 1;
-const ORDER: u64 = 2;
+/// A reply exists before its client can be charged, so writes wait while this much is expected.
+const EXPECTED_MAX_BYTES: usize = 512 * 1024;
+/// The numbers of tickets. That of a write is increased by the expected length of its reply.
+const READ: u64 = 0;
+const ORDER: u64 = 1;
+const WRITE: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -35,6 +37,7 @@ pub(super) struct Log {
     pub(super) retry_at: Option<Instant>,
     /// Whether a write has been refused since then. Later ones must not overtake it for ever.
     is_busy: bool,
+    expected_bytes: usize,
     is_ordering: bool,
     /// When the last step of that has ended, and how.
     pub(super) ordered: (Instant, Option<Error>),
@@ -47,9 +50,11 @@ impl Log {
         kv: &mut KvService,
         call: u64,
         command: (Grant, Method, &[u8]),
+        reply_bytes: usize,
         now: Instant,
     ) -> bool {
-        let number = if command.1 == store::ORDER { ORDER } else { WRITE };
+        let number = if command.1 == store::ORDER { ORDER } else { WRITE + reply_bytes as u64 };
+        self.is_busy |= reply_bytes > 0 && self.expected_bytes >= EXPECTED_MAX_BYTES;
         if !self.is_busy {
             let (ticket, draft) = (
                 Ticket { stream: STREAMS | call, number },
@@ -59,7 +64,9 @@ impl Log {
                 kv.propose(now, |log| log.submit_command(self.prefix, ticket, draft, now)).is_err();
         }
         if self.is_busy {
-            self.retry_at.get_or_insert(now + RETRY_AFTER);
+            self.retry_soon(now);
+        } else {
+            self.expected_bytes += reply_bytes;
         }
         !self.is_busy
     }
@@ -67,7 +74,7 @@ impl Log {
     /// Has the keys ordered, step by step.
     pub(super) fn order(&mut self, kv: &mut KvService, now: Instant) {
         if !self.is_ordering && !kv.machine().keyspace().is_ordered() {
-            self.is_ordering = self.write(kv, 0, (Grant::default(), store::ORDER, &[]), now);
+            self.is_ordering = self.write(kv, 0, (Grant::default(), store::ORDER, &[]), 0, now);
         }
     }
 
@@ -76,22 +83,24 @@ impl Log {
         let ticket = Ticket { stream: STREAMS | first, number: READ };
         match kv.propose(now, |log| log.submit_read(ticket, now)) {
             Ok(()) => self.reads.push_back(core::mem::take(&mut self.readers)),
-            Err(_) => _ = self.retry_at.get_or_insert(now + RETRY_AFTER),
+            Err(_) => self.retry_soon(now),
         }
     }
 
     pub(super) fn park(&mut self, call: u64, now: Instant) {
         self.parked.push(call);
+        self.retry_soon(now);
+    }
+
+    pub(super) fn retry_soon(&mut self, now: Instant) {
         self.retry_at.get_or_insert(now + RETRY_AFTER);
     }
 
     /// The parked calls, if it is time for them.
-    pub(super) fn unpark(&mut self, now: Instant) -> Vec<u64> {
-        if self.retry_at.take_if(|at| *at <= now).is_none() {
-            return Vec::new();
-        }
+    pub(super) fn unpark(&mut self, now: Instant) -> Option<Vec<u64>> {
+        self.retry_at.take_if(|at| *at <= now)?;
         self.is_busy = false;
-        core::mem::take(&mut self.parked)
+        Some(core::mem::take(&mut self.parked))
     }
 
     /// Passes a result to the calls that wait for it.
@@ -112,7 +121,10 @@ impl Log {
         self.retry_at = self.retry_at.map(|_| now);
         let call = ticket.stream & !STREAMS;
         match ticket.number {
-            WRITE => tell(call, result),
+            WRITE.. => {
+                self.expected_bytes -= (ticket.number - WRITE) as usize;
+                tell(call, result);
+            }
             READ => {
                 self.has_caught_up |= result.is_ok();
                 let at = self.reads.iter().position(|calls| calls[0] == call);
@@ -120,7 +132,7 @@ impl Log {
                     tell(call, result.clone());
                 }
             }
-            _ => {
+            ORDER => {
                 (self.is_ordering, self.ordered) = (false, (now, result.err()));
                 if self.ordered.1.is_none() {
                     self.order(kv, now);

@@ -36,14 +36,15 @@ impl LastLogin {
             .get("token")
             .or_else(|| head.fields.get("authorization"))
             .unwrap_or_default();
+        let facts = host.facts();
         if let Some((known, caller, until)) = &self.0
             && known.iter().eq(token)
             && caller.grant.revision == policy.revision()
+            && !facts.is_owner_only
             && now < *until
         {
             return Ok(caller.clone());
         }
-        let facts = host.facts();
         let login = match token {
             [] => {
                 let by_certificate =
@@ -63,8 +64,10 @@ impl LastLogin {
 }
 
 fn login_of(field: &[u8], policy: &Policy, owner: Option<crypto::Digest>) -> Option<Login> {
-    let token =
-        field.rsplit(|byte| *byte == b' ').next().filter(|_| field.len() <= TOKEN_MAX_BYTES)?;
+    let token = field
+        .rsplit(|byte| *byte == b' ')
+        .next()
+        .filter(|_| field.len() <= "Bearer ".len() + TOKEN_MAX_BYTES)?;
     policy.authenticate_bearer(token, owner).or_else(|| {
         let text = Base64::decode_vec(str::from_utf8(token).ok()?).ok()?;
         // A name can have a colon, too.

@@ -58,6 +58,7 @@ impl LongRange {
     pub(super) fn advance(&mut self, turn: &mut Turn<'_>) -> Result<(), Stop> {
         Error::TooSlow.unless(self.revision >= turn.machine().keyspace().oldest_in_memory())?;
         turn.await_room()?;
+        turn.await_memory(self.bytes)?;
         turn.work += STEP_WORK;
         if self.head.is_some() { self.measure(turn) } else { self.send(turn) }?;
         if self.head.is_none() && self.bytes == 0 { Ok(()) } else { Err(Stop::Again) }
@@ -97,6 +98,7 @@ impl LongRange {
             out.len() >= self.bytes.min(STEP_BYTES)
         });
         self.bytes -= out.len();
+        turn.work += out.len() / 64;
         if !out.is_empty() {
             turn.connection.send_part(turn.call.id, &out);
         }

@@ -21,6 +21,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
+use acl::Caller;
 use base::{Duration, IdMap, Instant, limits};
 use etcdapi::{METHODS, Method};
 use kv::KvService;
@@ -72,6 +73,8 @@ pub struct Server {
     clients: IdMap<ClientId, Box<Client>>,
     /// Those that may have output.
     touched: Vec<ClientId>,
+    /// Those that had no memory to receive. Their sockets will not remind anybody.
+    starved: Vec<ClientId>,
     calls: Calls,
     log: Log,
     interests: Interests,
@@ -127,6 +130,10 @@ impl Server {
     ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         let may_receive = kv.may_buffer(id, client.charged.0);
+        if !may_receive && !core::mem::replace(&mut client.is_starved, true) {
+            self.starved.push(id);
+            self.log.retry_soon(now);
+        }
         if self.is_draining {
             client.connection.go_away();
         }
@@ -223,8 +230,14 @@ impl Server {
                 true
             });
         }
-        for number in self.log.unpark(now) {
-            calls.wake(number).into_iter().for_each(|call| call.basics.is_parked = false);
+        if let Some(parked) = self.log.unpark(now) {
+            for number in parked {
+                calls.wake(number).into_iter().for_each(|call| call.basics.is_parked = false);
+            }
+            for id in self.starved.drain(..) {
+                self.clients.get_mut(&id).into_iter().for_each(|client| client.is_starved = false);
+                self.touched.push(id);
+            }
         }
         if !situation.is_restoring {
             self.interests.follow(machine.keyspace(), &mut |(_, number, watch), quiet| {
@@ -267,7 +280,8 @@ impl Server {
         (host, facts): (&mut dyn Host, &Facts),
         now: Instant,
     ) -> usize {
-        let hindrance = self.hindrance(&call, kv);
+        call.basics.update_caller(kv.machine().policy());
+        let (hindrance, had_written) = (self.hindrance(&call, kv), call.basics.has_written);
         let Some((id, client)) = call.client.and_then(|id| Some((id, self.clients.get_mut(&id)?)))
         else {
             self.abandon(call, kv, now);
@@ -277,6 +291,7 @@ impl Server {
             (&mut client.connection, &client.peer, &mut self.log, &mut self.interests);
         let mut turn = Turn {
             call: &mut call.basics,
+            client: id,
             connection,
             peer,
             kv,
@@ -299,7 +314,9 @@ impl Server {
             Err(stop) => {
                 call.bytes = size_of::<Call>() + call.task.memory_bytes();
                 client.call_bytes += call.bytes;
-                self.suspend(call, matches!(stop, Stop::Again));
+                // Its write may have made it miss a reason to end.
+                let is_hindered = had_written && self.hindrance(&call, kv).is_some();
+                self.suspend(call, is_hindered || matches!(stop, Stop::Again));
                 return work;
             }
         };
@@ -336,9 +353,11 @@ impl Server {
             (Task::Campaign(candidate), _) => candidate.resignation(),
             (_, Wait::Over(Ok(reply))) if is_joining => Candidate::new(reply.clone()).resignation(),
             (_, Wait::Pending) if is_joining => return self.suspend(call, false),
-            _ => return,
+            _ => None,
         };
-        if !self.log.write(kv, number, (basics.caller.grant, Method::Resign, &request), now) {
+        let Some(request) = request else { return };
+        // The call may have failed because its user has lost the right to this.
+        if !self.log.write(kv, number, (Caller::SYSTEM.grant, Method::Resign, &request), 0, now) {
             self.log.park(number, now);
             self.suspend(call, false);
         }

@@ -16,11 +16,12 @@ use crate::error::Error;
 use crate::request::{Fields, Operation, Target};
 use crate::rights;
 use crate::store::queue::{self, Queue};
-use crate::store::{lease, split_reply, txn};
+use crate::store::{WORK_MAX, lease, split_reply, txn};
 
 pub(super) enum Task {
     Receive,
-    Write(Vec<u8>),
+    /// With the expected length of the reply.
+    Write(Vec<u8>, usize),
     Read {
         request: Vec<u8>,
         is_serializable: bool,
@@ -45,7 +46,7 @@ impl Task {
                     None if turn.connection.is_input_over(turn.call.id) => Task::Done,
                     None => return Err(Stop::Later),
                 },
-                Task::Write(request) => write(turn, request)?,
+                Task::Write(request, reply_bytes) => write(turn, request, *reply_bytes)?,
                 Task::Read { request, is_serializable } => {
                     turn.await_data(*is_serializable)?;
                     read(turn, request)?
@@ -91,7 +92,7 @@ impl Task {
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             Task::Receive | Task::Done => 0,
-            Task::Write(request) | Task::Read { request, .. } | Task::Maintain(request) => {
+            Task::Write(request, _) | Task::Read { request, .. } | Task::Maintain(request) => {
                 request.capacity()
             }
             Task::LongRange(range) => range.memory_bytes(),
@@ -105,12 +106,15 @@ impl Task {
 /// Checks a request and the rights to it.
 fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
     let (method, caller, mut is_serializable) = (turn.call.method, &turn.call.caller, false);
+    let mut reply_bytes = 0;
     let (verdict, writes) = match method {
         Method::Range | Method::Put | Method::DeleteRange | Method::Txn => {
             let operation = Operation::decode(method, &request)?;
             Error::DuplicateKey.unless(method != Method::Txn || !operation.has_duplicate())?;
             is_serializable = operation.is_serializable();
-            (rights::to_run(caller, &operation), operation.may_write())
+            let writes = operation.may_write();
+            reply_bytes = if writes { txn::guess_bytes(turn.machine(), &operation) } else { 0 };
+            (rights::to_run(caller, &operation), writes)
         }
         Method::Compact => (rights::to_delete(caller, Keys::ALL), true),
         Method::LeaseGrant | Method::LeaseRevoke | Method::LeaseKeepAlive => {
@@ -132,11 +136,15 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
     };
     turn.allow(verdict)?;
     turn.work += request.len() / 64;
-    Ok(if writes { Task::Write(request) } else { Task::Read { request, is_serializable } })
+    Ok(if writes {
+        Task::Write(request, reply_bytes)
+    } else {
+        Task::Read { request, is_serializable }
+    })
 }
 
-fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>) -> Result<Task, Stop> {
-    let reply = turn.await_write(request)?;
+fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>, reply_bytes: usize) -> Result<Task, Stop> {
+    let reply = turn.await_write(request, reply_bytes)?;
     if let Method::Lock | Method::Campaign = turn.call.method {
         return Ok(Task::Campaign(Candidate::new(reply)));
     }
@@ -148,7 +156,7 @@ fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>) -> Result<Task, Stop> {
     Ok(if turn.call.method == Method::LeaseKeepAlive { Task::Receive } else { Task::Done })
 }
 
-fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Error> {
+fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
     let (machine, caller, mut out) =
         (turn.kv.machine(), &turn.call.caller, turn.header(turn.revision()));
     match turn.call.method {
@@ -157,26 +165,28 @@ fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Error> {
             lease::describe(machine, caller, &Fields::of(request), now_ms, &mut out)?;
         }
         Method::LeaseLeases => lease::list(machine, &mut out)?,
-        Method::Leader => return election::tell_leader(turn, request).map(|()| Task::Done),
+        Method::Leader => return Ok(election::tell_leader(turn, request).map(|()| Task::Done)?),
         Method::Observe => return Ok(Task::Observe(Box::new(Observer::new(turn, request)?))),
         method => match Operation::decode(method, request)? {
             Operation::Range(range) if range.order == Target::Key => {
                 let revision = range.check_revision(machine)?;
                 let (work, is_one) = (range.work(machine), matches!(range.keys, Keys::One(_)));
                 let found = (is_one || work <= STEP_WORK).then(|| range.select(machine));
-                let Some(found) =
-                    found.filter(|it| is_one || range.bytes(machine, it) <= 2 * STEP_BYTES)
-                else {
+                let bytes = found.as_ref().map_or(0, |it| range.bytes(machine, it));
+                let Some(found) = found.filter(|_| is_one || bytes <= 2 * STEP_BYTES) else {
                     return Ok(Task::LongRange(Box::new(LongRange::new(
                         turn, request, &range, revision,
                     ))));
                 };
-                range.write(machine, &found, &mut out);
                 turn.work += work;
+                turn.await_memory(bytes)?;
+                range.write(turn.machine(), &found, &mut out);
             }
             operation => {
-                turn.work += STEP_WORK / 4;
-                txn::run(turn.kv.machine_mut(), caller, &operation, &mut out)?;
+                turn.await_memory(txn::guess_bytes(machine, &operation))?;
+                let work = txn::run(turn.kv.machine_mut(), &turn.call.caller, &operation, &mut out);
+                turn.work += work.unwrap_or(WORK_MAX);
+                work?;
             }
         },
     }

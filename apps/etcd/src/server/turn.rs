@@ -5,11 +5,12 @@
 
 use alloc::vec::Vec;
 
-use acl::{Caller, Denied, Refusal};
+use acl::{Caller, Denied, Policy, Refusal};
 use base::{Duration, Instant, limits};
 use bytes::Bytes;
 use etcdapi::Method;
 use grpc::{CallId, Connection};
+use kv::service::ClientId;
 use kv::{KvMachine, KvService};
 
 use super::host::{Facts, Host, Peer};
@@ -63,8 +64,22 @@ pub(super) struct Basics {
     pub(super) is_parked: bool,
 }
 
+impl Basics {
+    /// Gives a stream the rights that its user has gained: clients add all their watches to the same one.
+    pub(super) fn update_caller(&mut self, policy: &Policy) {
+        let grant = self.caller.grant;
+        if grant.revision < policy.revision()
+            && policy.honours(grant)
+            && let Some(caller) = policy.caller(grant.login)
+        {
+            self.caller = caller;
+        }
+    }
+}
+
 pub(super) struct Turn<'a> {
     pub(super) call: &'a mut Basics,
+    pub(super) client: ClientId,
     pub(super) connection: &'a mut Connection,
     pub(super) peer: &'a Peer,
     pub(super) kv: &'a mut KvService,
@@ -115,6 +130,12 @@ impl Turn<'_> {
         }
     }
 
+    /// While the memory for clients is short, only one of them at a time gets a long response.
+    pub(super) fn await_memory(&mut self, bytes: usize) -> Result<(), Stop> {
+        let has_memory = bytes <= 2 * STEP_BYTES || self.kv.may_buffer(self.client, bytes);
+        if has_memory { Ok(()) } else { Err(self.retry()) }
+    }
+
     /// Records a refusal.
     pub(super) fn allow(&mut self, verdict: Result<(), Denied>) -> Result<(), Error> {
         let Err(reason) = verdict else { return Ok(()) };
@@ -130,6 +151,10 @@ impl Turn<'_> {
             return error.into();
         }
         self.call.wait = Wait::Parked(since);
+        self.retry()
+    }
+
+    fn retry(&mut self) -> Stop {
         if !core::mem::replace(&mut self.call.is_parked, true) {
             self.log.park(self.call.number, self.now);
         }
@@ -184,12 +209,17 @@ impl Turn<'_> {
     }
 
     /// Sends a request through the log, which takes it, and waits for the reply.
-    pub(super) fn await_write(&mut self, request: &mut Vec<u8>) -> Result<Bytes, Stop> {
+    pub(super) fn await_write(
+        &mut self,
+        request: &mut Vec<u8>,
+        reply_bytes: usize,
+    ) -> Result<Bytes, Stop> {
         if !self.call.has_written {
             self.await_order()?;
             self.await_room()?;
+            self.await_memory(reply_bytes)?;
             let command = (self.call.caller.grant, self.call.method, &request[..]);
-            if !self.log.write(self.kv, self.call.number, command, self.now) {
+            if !self.log.write(self.kv, self.call.number, command, reply_bytes, self.now) {
                 return Err(self.park(Error::TooManyRequests));
             }
             (self.call.wait, self.call.has_written, *request) = (Wait::Pending, true, Vec::new());

@@ -32,7 +32,7 @@ pub(super) struct Batch {
     /// The number of changes that it has looked at for sending.
     done: usize,
     /// The length of the events that are not sent yet.
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 impl Watch {
@@ -121,6 +121,7 @@ impl Watch {
                 if is_first {
                     turn.connection.send_long(turn.call.id, &out, events.len() + batch.bytes);
                 }
+                turn.work += events.len() / 64;
                 turn.connection.send_part(turn.call.id, &events);
             }
             self.is_quiet = false;

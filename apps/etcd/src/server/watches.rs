@@ -111,6 +111,7 @@ impl Watches {
             Ok(watch_request::CANCEL_REQUEST) => {
                 let id = request.message().get(watch_cancel_request::WATCH_ID).bits;
                 if self.remove(turn, id) {
+                    turn.work += self.behind.len() / 32;
                     self.behind.retain(|(other, _)| *other != id);
                     respond(turn, turn.revision(), &[(WATCH_ID, id), (CANCELED, 1)]);
                 }
@@ -179,7 +180,7 @@ impl Watches {
     }
 
     /// Serves the first watch that is behind. Returns whether there was one.
-    fn catch_up(&mut self, turn: &mut Turn<'_>) -> Result<bool, Error> {
+    fn catch_up(&mut self, turn: &mut Turn<'_>) -> Result<bool, Stop> {
         let Some((id, seen)) = self.behind.pop_front() else { return Ok(false) };
         if seen < turn.machine().keyspace().oldest_in_memory() {
             Error::TooSlow.unless(self.batch.is_none())?;
@@ -188,7 +189,8 @@ impl Watches {
         }
         let watch = self.all.get_mut(&id).expect("a watch that is behind exists");
         let mut batch = self.batch.take().unwrap_or_else(|| watch.measure(turn));
-        if !watch.send(id, &mut batch, turn) {
+        let memory = turn.await_memory(batch.bytes);
+        if memory.is_err() || !watch.send(id, &mut batch, turn) {
             self.batch = Some(batch);
             self.behind.push_front((id, seen));
         } else if watch.seen < turn.revision() {
@@ -196,7 +198,7 @@ impl Watches {
         } else {
             turn.interests.add((place_of(watch.keys()), turn.call.number, id));
         }
-        Ok(true)
+        memory.map(|()| true)
     }
 
     /// No watch is behind. Returns whether there is more to report.
@@ -204,9 +206,11 @@ impl Watches {
         let revision = turn.revision();
         // The client of a watch that starts later would resume too early.
         let has_started = |watch: &Watch| watch.seen <= revision;
-        if core::mem::take(&mut self.is_progress_requested) && self.all.values().all(has_started) {
+        if core::mem::take(&mut self.is_progress_requested) {
             turn.work += self.all.len() / 8;
-            respond(turn, revision, &[(WATCH_ID, NO_ID)]);
+            if self.all.values().all(has_started) {
+                respond(turn, revision, &[(WATCH_ID, NO_ID)]);
+            }
         }
         let Some(from) = self.progress_from.take() else { return false };
         let Some((&id, watch)) = self.all.range_mut(from..).find(|(_, it)| it.wants_progress)

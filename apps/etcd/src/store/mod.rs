@@ -91,7 +91,7 @@ fn run(machine: &mut KvMachine, command: &[u8], out: &mut Vec<u8>) -> Result<(),
         &policy.caller(grant.login).filter(|_| policy.honours(grant)).ok_or(Error::OldRights)?;
     match method {
         Method::Put | Method::DeleteRange | Method::Txn => {
-            txn::run(machine, caller, &Operation::decode(method, request)?, out)
+            txn::run(machine, caller, &Operation::decode(method, request)?, out).map(drop)
         }
         Method::Compact => compact(machine, &Fields::of(request)),
         Method::LeaseGrant => lease::grant(machine, &Fields::of(request), out),

@@ -19,6 +19,9 @@ use crate::request::{Fields, Operation, Put, Target};
 
 /// The lease of a client that names none lasts so many seconds, as in etcd.
 const DEFAULT_TTL: u64 = 60;
+/// A field of our own, in the reply of [`join`] and in the `Resign` that takes it back: the revision that has
+/// written the key. By then the client may have tried again and won. A client that had won before has none.
+pub(crate) const JOINED: u8 = 3;
 
 /// The keys of one lock or election.
 pub(crate) struct Queue([Vec<u8>; 2]);
@@ -75,9 +78,9 @@ pub(crate) fn join(
     let key = [name, format!("/{sign}{:x}", id.cast_signed().unsigned_abs()).as_bytes()].concat();
     let before = machine.keyspace().item_of(&key);
     let created = before.map_or(machine.applied().0, |it| Target::Created.number(machine, it));
-    if before.is_none_or(|it| !machine.keyspace().cells().has_value(it, value))
-        && let Err(error) = put(machine, caller, &key, value, id)
-    {
+    let winner = || Queue::named(name)?.survey(machine, u64::MAX, 0).map(|[first, _]| first);
+    let joined = if before.is_some() && winner() == Ok(before) { 0 } else { machine.applied().0 };
+    if let Err(error) = put(machine, caller, &key, value, id) {
         if let Some(lease) = machine.keyspace().lease(id).filter(|_| given == 0) {
             machine.delete_item(lease.item);
         }
@@ -87,6 +90,7 @@ pub(crate) fn join(
     Encoder(out).bytes(leader_key::NAME, name).bytes(leader_key::KEY, &key);
     numbers(out, &[(leader_key::REV, created), (leader_key::LEASE, id)]);
     Encoder(out).close(start);
+    numbers(out, &[(JOINED, joined)]);
     Ok(())
 }
 
@@ -98,6 +102,7 @@ fn put(
     lease: u64,
 ) -> Result<(), Error> {
     txn::run(machine, caller, &Operation::Put(Put::new(key, value, lease)?), &mut Vec::new())
+        .map(drop)
 }
 
 /// The key that `Unlock`, `Proclaim` or `Resign` changes.
@@ -129,7 +134,8 @@ pub(crate) fn change(
         let lease = machine.keyspace().cells().lease(item.ok_or(Error::NotElected)?);
         return put(machine, caller, key, request.bytes(proclaim_request::VALUE), lease);
     }
-    if let Some(item) = item {
+    let joined = request.positive(JOINED);
+    if let Some(item) = item.filter(|it| joined.is_none_or(|at| machine.revision_of(*it) == at)) {
         machine.delete_item(item);
     }
     Ok(())

@@ -17,6 +17,7 @@ use crate::rights;
 
 /// Maximum number of keys that a request deletes.
 const DELETIONS_MAX: usize = 30_000;
+const GUESS_WORK_MAX: usize = 256;
 
 /// What an operation will do and need.
 #[derive(Default)]
@@ -34,13 +35,14 @@ struct Plan<'a> {
     range_error: Option<Error>,
 }
 
-/// Appends the response without its header. An operation that cannot write needs no log entry.
+/// Appends the response without its header, and returns the work. An operation that cannot write needs no
+/// log entry.
 pub(crate) fn run(
     machine: &mut KvMachine,
     caller: &Caller,
     operation: &Operation<'_>,
     out: &mut Vec<u8>,
-) -> Result<(), Error> {
+) -> Result<usize, Error> {
     let mut plan = Plan::default();
     plan.add(machine, caller, operation)?;
     plan.range_error.map_or(Ok(()), Err)?;
@@ -50,7 +52,26 @@ pub(crate) fn run(
     // Growing by itself, a long response would take twice its memory.
     out.reserve_exact(plan.response_bytes + plan.response_bytes / 64);
     execute(machine, operation, &mut plan.outcomes.iter(), out);
-    Ok(())
+    Ok(plan.work)
+}
+
+/// A quick guess at the length of the keys and values in the response.
+pub(crate) fn guess_bytes(machine: &KvMachine, operation: &Operation<'_>) -> usize {
+    let (keyspace, mut bytes, mut visits) = (machine.keyspace(), 0, 0);
+    let is_long = operation.any(&mut |it| {
+        let (keys, limit) = match it {
+            Operation::Range(range) if !range.is_count_only => (range.keys, range.limit),
+            Operation::Put(put) if put.wants_previous => (Keys::One(put.key), 1),
+            &Operation::Delete { keys, wants_previous: true } => (keys, usize::MAX),
+            _ => return false,
+        };
+        keyspace.present(keys).take(limit).any(|item| {
+            bytes += keyspace.cells().cells_of(item) * CELL_BYTES;
+            visits += 1;
+            visits > GUESS_WORK_MAX || bytes > limits::KV_REPLY_MAX_BYTES
+        })
+    });
+    if is_long { limits::KV_REPLY_MAX_BYTES } else { bytes }
 }
 
 impl<'a> Plan<'a> {

@@ -16,6 +16,7 @@ mod control;
 mod dns;
 mod entry;
 mod envelope;
+mod etcd;
 mod flow;
 mod forward;
 mod grpc;
@@ -32,6 +33,7 @@ mod node;
 mod notice;
 mod oci;
 mod offload;
+mod ordered;
 mod otlp;
 mod pci;
 mod proxy;
@@ -183,6 +185,15 @@ pub(crate) const ALL: &[Target] = &[
         25_000,
         entry::run,
     ),
+    target("etcd", "clients of etcd's API: no call and no memory is left", 1_000, etcd::run),
+    target("ordered", "entries of etcd and Redis: applied alike", 1_000, ordered::entries),
+    target(
+        "snapshot",
+        "forged snapshots of the store: refused, or usable",
+        5_000,
+        ordered::snapshot,
+    ),
+    target("script", "Lua scripts: they end, and alike on all nodes", 300, ordered::script),
     target("bft", "messages of Byzantine replicas: what is read is written back", 50_000, bft::run),
     target("raft", "messages of peers: what is read is written back", 100_000, raft::run),
     target(
