@@ -233,6 +233,8 @@ pub(super) fn http_outcome(
     let (key, Page { status, version, body }) = (&question.name(), page);
     Some(match (question.operation, status) {
         (_, 503 | 504) => return None,
+        // A new cluster has yet to agree on its version.
+        (_, 400) if body.contains("upgrade all") => return None,
         (Operation::Get, 404) => Outcome::Value(None),
         (Operation::Get, 200) => {
             let is_right = oracle
