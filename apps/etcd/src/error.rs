@@ -46,8 +46,10 @@ errors! {
     KeyTooLong InvalidArgument "coterie: a key has at most 1024 bytes"
     TooManyDeletions InvalidArgument "coterie: a request deletes at most 30000 keys; delete a smaller range"
     LeaseFull FailedPrecondition "coterie: a lease has at most 10000 keys; grant another one"
-    TooMuchWork InvalidArgument "coterie: too many keys at once; read them by key order, outside a transaction"
-    ResponseTooLarge InvalidArgument "coterie: the response would exceed 2 MiB; ask for fewer keys, or without prev_kv"
+    TooMuchWork InvalidArgument
+        "coterie: too many keys at once; read them by key order, outside a transaction"
+    ResponseTooLarge InvalidArgument
+        "coterie: the response would exceed 2 MiB; ask for fewer keys, or without prev_kv"
     TooSlow Unavailable "coterie: the history was compacted before the client had read the response"
     RightsChanged Unavailable "coterie: the permissions of this user have changed"
     NeedsUpgrade Unavailable "coterie: some members do not support etcd's API; upgrade all of them first"

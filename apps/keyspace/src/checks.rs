@@ -96,8 +96,9 @@ impl Keyspace {
 /// The fingerprint of one item. It contains 63 bits of the key's hash instead of the key, which is enough to
 /// detect nodes that differ by accident.
 fn item_digest(cells: &Cells, item: CellId) -> u64 {
-    let gather = |pieces: super::cells::Pieces<'_>| pieces.flatten().copied().collect::<Vec<u8>>();
-    let (key, value) = (gather(cells.key(item)), gather(cells.value(item)));
+    let (mut key, mut value) = (Vec::new(), Vec::with_capacity(cells.value_bytes(item)));
+    cells.copy_key(item, &mut key);
+    cells.value(item).append_to(&mut value);
     let rest = cells.metadata(item).map_or(0, |Metadata { created, version, lease }| {
         siphash(created, version, &lease.to_le_bytes())
     });

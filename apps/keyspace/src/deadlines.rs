@@ -26,7 +26,8 @@ fn compare(cells: &Cells, one: CellId, other: CellId) -> Ordering {
     by_deadline.then_with(|| compare_positions(cells, one, other))
 }
 
-/// Compares two items by the hashes of their keys, then by the keys. A lease follows a key that equals its ID.
+/// Compares two items by the hashes of their keys, then by the keys. A lease follows a key that equals its
+/// ID.
 pub fn compare_positions(cells: &Cells, one: CellId, other: CellId) -> Ordering {
     cells.tag(one).cmp(&cells.tag(other)).then_with(|| {
         let key = |item| cells.key(item).flatten().copied().collect::<Vec<u8>>();

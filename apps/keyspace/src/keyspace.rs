@@ -168,8 +168,8 @@ impl Keyspace {
         self.live.items(&self.cells, self.live.bucket_of(tag)).find(is_it)
     }
 
-    /// The following writes belong to the log entry at `index`. If any key is ordered, the entry must end with
-    /// [`Keyspace::seal`].
+    /// The following writes belong to the log entry at `index`. If any key is ordered, the entry must end
+    /// with [`Keyspace::seal`].
     pub fn begin_entry(&mut self, index: LogIndex) {
         self.index = index;
     }

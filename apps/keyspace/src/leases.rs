@@ -1,7 +1,8 @@
 //! Leases: deadlines that several keys of an ordered keyspace share.
 //!
 //! A lease is an item that clients do not see, with its ID as the key, so it expires, moves and is saved like
-//! any other. A key with a lease has no deadline of its own, and uses those links for a treap of all such keys.
+//! any other. A key with a lease has no deadline of its own, and uses those links for a treap of all such
+//! keys.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;

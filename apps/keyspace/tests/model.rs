@@ -15,7 +15,9 @@ const CAPACITY: usize = 2_000;
 type State = BTreeMap<Vec<u8>, (Vec<u8>, u64, Metadata)>;
 
 fn copy(pieces: Pieces<'_>) -> Vec<u8> {
-    pieces.flatten().copied().collect()
+    let mut bytes = Vec::new();
+    pieces.append_to(&mut bytes);
+    bytes
 }
 
 fn describe(keyspace: &Keyspace, item: CellId) -> (Vec<u8>, (Vec<u8>, u64, Metadata)) {
@@ -217,6 +219,21 @@ fn every_revision_is_that_of_the_model_on_all_nodes() {
         }
     }
     assert_eq!(copies, 24);
+}
+
+#[test]
+fn the_number_of_changes_is_bounded_whatever_the_memory() {
+    let mut keyspace = Keyspace::new(400_000).unwrap();
+    keyspace.order_more(LogIndex(0), LogIndex(1));
+    keyspace.hold(Some(1));
+    for index in 2..150_000 {
+        keyspace.begin_entry(LogIndex(index));
+        keyspace.put(b"a", &[], Properties::PLAIN);
+        keyspace.seal(usize::MAX);
+        let dropped = index.saturating_sub(keyspace::CHANGES_MAX as u64).max(1);
+        assert_eq!(keyspace.revisions().dropped, dropped);
+        assert_eq!(keyspace.oldest_in_memory(), dropped.saturating_sub(32_768).max(1));
+    }
 }
 
 #[test]

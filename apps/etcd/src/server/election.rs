@@ -34,7 +34,7 @@ impl Candidate {
         Message(split_reply(&self.reply).1).get(campaign_response::LEADER).bytes
     }
 
-    /// The request that takes it out of the queue. A client that only asks again for what it holds keeps that.
+    /// The request that takes it out of the queue. A client that asks again for what it holds keeps that.
     pub(super) fn resignation(&self) -> Option<Vec<u8>> {
         let joined = Fields::of(split_reply(&self.reply).1).positive(queue::JOINED)?;
         let mut request = Vec::new();

@@ -1,4 +1,4 @@
-//! What calls wait for in the replicated log: their writes, confirmations of reads, and the order of the keys.
+//! What calls wait for in the log: their writes, confirmations of reads, and the order of the keys.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,8 +16,9 @@ use crate::store;
 /// Our streams have this bit, and the number of a call. Calls do not wait for each other.
 pub(super) const STREAMS: u64 = 1 << 62;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// A reply exists before its client can be charged, so writes wait while this much is expected.
+/// A reply exists before its client can be charged, so long ones wait while this much is expected.
 const EXPECTED_MAX_BYTES: usize = 512 * 1024;
+const SHORT_REPLY_BYTES: usize = EXPECTED_MAX_BYTES / base::limits::KV_WRITES_IN_FLIGHT_MAX;
 /// The numbers of tickets. That of a write is increased by the expected length of its reply.
 const READ: u64 = 0;
 const ORDER: u64 = 1;
@@ -54,7 +55,9 @@ impl Log {
         now: Instant,
     ) -> bool {
         let number = if command.1 == store::ORDER { ORDER } else { WRITE + reply_bytes as u64 };
-        self.is_busy |= reply_bytes > 0 && self.expected_bytes >= EXPECTED_MAX_BYTES;
+        if reply_bytes > SHORT_REPLY_BYTES && self.expected_bytes >= EXPECTED_MAX_BYTES {
+            return false;
+        }
         if !self.is_busy {
             let (ticket, draft) = (
                 Ticket { stream: STREAMS | call, number },

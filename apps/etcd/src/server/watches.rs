@@ -1,7 +1,7 @@
 //! The watches of one stream.
 //!
-//! Each is either *behind* and reads the history, or has an [interest](super::interests). Only the second kind
-//! reports progress, so that never overtakes an event. One that is behind the history is cancelled.
+//! Each is either *behind* and reads the history, or has an [interest](super::interests). Only the second
+//! kind reports progress, so that never overtakes an event. One that is behind the history is cancelled.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

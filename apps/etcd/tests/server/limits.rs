@@ -162,6 +162,16 @@ fn leases_in_a_list() {
 }
 
 #[test]
+fn keys_in_a_queue() {
+    let (mut node, empty) = (Node::new(), keyspace::Part::Zeros(0));
+    let keys = (0..100_000).map(|it| format!("a/{it}").into_bytes());
+    node.entry(|machine| keys.clone().for_each(|key| machine.put_leased(&key, empty, 0)));
+    node.check(Lock, json!({"name": "a"}), "too many keys");
+    node.check(Leader, json!({"name": "a"}), json!({"kv": {"key": "a/0"}}));
+    node.redis("FLUSHALL");
+}
+
+#[test]
 fn writes_that_are_not_committed_fail_in_time() {
     let mut node = Node::new();
     node.commits = false;

@@ -100,8 +100,9 @@ fn long_replies_of_writes_do_not_pile_up() {
     let request = json!({"key": key(0), "ignore_value": true, "prev_kv": true});
     let (calls, before) = ([0; 12].map(|_| node.open(Put, request.clone())), node.log.len());
     node.commits = false;
+    node.open(Put, json!({"key": "short"}));
     node.run();
-    assert_eq!(node.log.len(), before + 1);
+    assert_eq!(node.log.len(), before + 2);
     node.commits = true;
     node.wait(1_000);
     assert!(calls.iter().all(|call| node.call(*call).body.len() > MIB));

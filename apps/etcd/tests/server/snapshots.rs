@@ -57,6 +57,7 @@ fn a_damaged_snapshot_is_refused_or_safe_to_use() {
     let (mut node, mut machine) = (Node::new(), KvMachine::with_memory(2 * MIB).unwrap());
     let (bytes, start) = snapshot(&mut node, 400);
     node.ok(DeleteRange, all(json!({"prev_kv": true})));
+    let mut accepted = 0;
     for at in 0..bytes.len() {
         assert!(restore(&mut machine, &bytes[..at], MIB).is_err());
         for byte in [bytes[at].wrapping_add(1), bytes[at].wrapping_sub(1)] {
@@ -66,9 +67,11 @@ fn a_damaged_snapshot_is_refused_or_safe_to_use() {
                 assert!(keyspace.scan(Keys::ALL, keyspace.oldest_in_memory(), true).count() < 10);
                 node.log[start..].iter().for_each(|entry| apply(&mut machine, entry));
                 machine.check_invariants();
+                accepted += 1;
             }
         }
     }
+    assert!((100..2 * bytes.len() - 100).contains(&accepted));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Hashes, sorted sets and lists, as functions from a value and arguments to a reply and a new value.
 //!
-//! A collection is one value of the store (see [`packed`]), so a command takes time in proportion to its size.
+//! A collection is one value of the store (see [`packed`]), so a command takes time in proportion to its
+//! size.
 
 mod hash;
 mod list;

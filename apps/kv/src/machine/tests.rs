@@ -434,7 +434,8 @@ proptest! {
             let [key, value]: [Vec<u8>; 2] =
                 [cells.key(item), cells.value(item)].map(|pieces| pieces.flatten().copied().collect());
             let deadline_ms = cells.deadline_ms(item);
-            copy.machine.keyspace.put(&key, &[Part::Bytes(&value)], Properties { deadline_ms, ..Properties::PLAIN });
+            let properties = Properties { deadline_ms, ..Properties::PLAIN };
+            copy.machine.keyspace.put(&key, &[Part::Bytes(&value)], properties);
         }
         prop_assert_eq!(copy.machine.keyspace.digest(), bench.machine.keyspace.digest());
         copy.machine.keyspace.put(b"another", &[], Properties::PLAIN);

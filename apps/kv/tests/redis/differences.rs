@@ -30,7 +30,8 @@ const DIFFERENCES: &[Difference] = &[
                 .iter()
                 .any(|name| case.is(name))
                 && case.is_refused()
-                && matches!(&case.theirs, Reply::Error(text) if text.starts_with("WRONGTYPE") || text.ends_with("string values"))
+                && matches!(&case.theirs, Reply::Error(text)
+                    if text.starts_with("WRONGTYPE") || text.ends_with("string values"))
         },
     },
     Difference {
