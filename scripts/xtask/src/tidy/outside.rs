@@ -8,7 +8,7 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("aes-gcm", "tls"),
-    ("base64ct", "tls backup bootdisk trace ledger-service export oci coterie"),
+    ("base64ct", "tls backup bootdisk trace ledger-service export oci coterie vm"),
     ("bitflags", "smoltcp-patched"),
     ("byteorder", "smoltcp-patched"),
     ("cfg-if", "smoltcp-patched"),
@@ -54,6 +54,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("bech32", "backup"),
     ("clap_complete", "coterie"),
     ("clap_mangen", "coterie"),
+    ("etcd-client", "campaign"),
     ("etherparse", "vswitch"),
     ("fastrace", "native"),
     ("fatfs", "bootdisk fuzz export"),
@@ -76,6 +77,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("strsim", "configfile"),
     ("tar", "backup oci"),
     ("tinywasm", "interpreters"),
+    ("tokio", "campaign"),
     ("toml", "configfile coterie xtask"),
     ("ureq", "launcher coterie harness vm"),
     ("vhost", "vswitch fuzz"),
