@@ -18,10 +18,10 @@
 
 extern crate alloc;
 
+mod collections;
 pub mod command;
 mod connection;
 mod glob;
-mod hash;
 pub mod machine;
 mod mutant;
 pub mod resp;

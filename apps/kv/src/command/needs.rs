@@ -3,7 +3,9 @@
 use acl::{Access, Categories, Denied, Permission, Rights};
 use bytes::Bytes;
 
-use super::{Command, Local, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write};
+use super::{
+    Call, Command, Local, ObjectField, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write,
+};
 
 /// The permission for a row of the table, with the categories that Redis gives it.
 pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> Permission {
@@ -12,16 +14,18 @@ pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> P
     }
     let kind = match Categories::named(group) {
         Some(kind) => kind,
+        None if has(&["sorted-set"], group) => Categories::of(&["sortedset"]),
         None if has(&["transactions"], group) => Categories::of(&["transaction"]),
-        None if has(&["command", "select"], name) => Categories::of(&["connection"]),
+        None if has(&["command", "select", "wait"], name) => Categories::of(&["connection"]),
         None if has(&["config", "info", "time"], name) => Categories::ALL,
+        None if has(&["memory"], name) => Categories::of(&["read"]),
         None => Categories::of(&["keyspace"]),
     };
     let is_change = has(flags, "write");
     let is_dangerous = has(&["flushall", "flushdb", "info", "keys"], name);
     let categories = Categories::of(&[
         if has(flags, "fast") { "fast" } else { "slow" },
-        if has(flags, "readonly") { "read" } else { "all" },
+        if has(flags, "readonly") && !has(&["scripting"], group) { "read" } else { "all" },
         if is_change { "write" } else { "all" },
         if is_dangerous { "dangerous" } else { "all" },
     ]);
@@ -46,6 +50,11 @@ impl Command {
             Command::Local(Local::ConfigGet(_)) => ("config|get", categories.and(ADMIN)),
             Command::Local(Local::ClientList(_)) => ("client|list", categories.and(ADMIN)),
             Command::Local(Local::ClientKill(_)) => ("client|kill", categories.and(ADMIN)),
+            Command::Read(Read::Object(ObjectField::Memory, _)) => ("memory|usage", categories),
+            Command::Local(Local::ClientReply(_)) => ("client|reply", categories),
+            Command::Write(Write::LoadScript(_)) => ("script|load", categories),
+            Command::Write(Write::FlushScripts) => ("script|flush", categories),
+            Command::Read(Read::HasScripts(_)) => ("script|exists", categories),
             Command::Local(Local::ClientId) => ("client|id", categories),
             Command::Local(Local::ClientInfo) => ("client|info", categories),
             Command::Local(Local::ClientGetName) => ("client|getname", categories),
@@ -104,11 +113,26 @@ impl Write {
                 rights.allow_key(from, Access::Read) && writes(to)
             }
             Write::Transfer { from, to, .. } => changes(from) && writes(to),
+            Write::Collection(call) if reveals_content(call) => changes(call.key()),
+            Write::Collection(call) => writes(call.key()),
             Write::Flush => rights.allow_all_keys(Access::Write),
-            Write::Notify(_) => true,
+            Write::Notify(_) | Write::LoadScript(_) | Write::FlushScripts => true,
+            // Every node checks each command that it calls.
+            Write::Eval(_) => true,
             // Its commands are checked one by one.
             Write::Transaction(_) => false,
         }
+    }
+}
+
+/// Whether the reply to a write has values or scores.
+fn reveals_content(call: &Call) -> bool {
+    match call.name() {
+        "zadd" => {
+            let is_option = |word: &&Bytes| word.iter().all(u8::is_ascii_alphabetic);
+            call.words[2..].iter().take_while(is_option).any(|it| it.eq_ignore_ascii_case(b"incr"))
+        }
+        name => has(&["hincrby", "hincrbyfloat", "zincrby", "zpopmax", "zpopmin"], name),
     }
 }
 
@@ -117,6 +141,7 @@ impl Read {
         let reads = |key: &Bytes| rights.allow_key(key, Access::Read);
         match self {
             Read::Get(key)
+            | Read::Value(key)
             | Read::StrLen(key)
             | Read::Ttl(key)
             | Read::PTtl(key)
@@ -128,12 +153,13 @@ impl Read {
             | Read::GetBit(key, _)
             | Read::BitCount(key, _)
             | Read::Changed(key, _) => reads(key),
+            Read::Collection(call) => reads(call.key()),
             Read::BitPos(sought) => reads(&sought.key),
             Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => keys.iter().all(reads),
             Read::Lcs(lcs) => lcs.keys.iter().all(reads),
             Read::Keys(_) | Read::Scan(_) if !is_in_transaction => true,
             Read::Keys(_) | Read::Scan(_) | Read::RandomKey => rights.allow_all_keys(Access::Read),
-            Read::DbSize | Read::Time => true,
+            Read::DbSize | Read::HasScripts(_) | Read::Time | Read::Subscribe(_) => true,
         }
     }
 }

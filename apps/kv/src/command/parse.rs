@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use base::limits;
 use bytes::Bytes;
 
-use super::table::{self, Name, OtherTables, Spec};
+use super::name::Name;
+use super::table::{self, OtherTables, Spec};
 use super::{
     Command, CommandError, Local, Message, Read, ServiceCommand, Subscription, Transfer, Write,
 };
-use super::{local, object, options, strings};
+use super::{call, local, object, options, strings};
 
 use crate::resp::parse_i64;
 
@@ -66,6 +67,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::BitCount => strings::bit_count(args)?.into(),
         Name::BitPos => strings::bit_pos(args)?.into(),
         Name::Client => local::client(&args[0], &args[1..])?.into(),
+        Name::Collection => call::collection(spec, args)?,
         Name::Command => local::command(args)?.into(),
         Name::Config => local::config(&args[0], &args[1..])?,
         Name::Copy => options::copy(args)?.into(),
@@ -76,6 +78,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
             Write::Add { key: key(&args[0])?, delta }.into()
         }
         Name::Discard => Local::Discard.into(),
+        Name::Eval => call::eval(spec, args)?,
         Name::Exec => Local::Exec.into(),
         Name::Del | Name::Unlink => Write::Del(keys(args)?).into(),
         Name::DelEx => options::delete_if(args)?.into(),
@@ -101,6 +104,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Info => Local::Info(args.to_vec()).into(),
         Name::Keys => Read::Keys(key(&args[0])?).into(),
         Name::Lcs => strings::lcs(args)?.into(),
+        Name::Memory => object::memory(&args[0], &args[1..])?,
         Name::MGet => Read::MGet(keys(args)?).into(),
         Name::Multi => Local::Multi.into(),
         Name::MSet => Write::MSet(pairs(args, "mset")?).into(),
@@ -124,7 +128,8 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Rename => transfer(args, Transfer::Rename)?.into(),
         Name::RenameNx => transfer(args, Transfer::RenameNx)?.into(),
         Name::Reset => Local::Reset.into(),
-        Name::Scan => options::scan(args)?.into(),
+        Name::Scan => Read::Scan(options::scan(args)?).into(),
+        Name::Script => call::script(spec, args)?,
         Name::Select => local::select(&args[0])?.into(),
         Name::Set => options::set(args)?.into(),
         Name::SetBit => strings::set_bit(args)?.into(),
@@ -139,6 +144,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Type => Read::Type(key(&args[0])?).into(),
         Name::Unsubscribe => subscription(args, false, false)?,
         Name::Unwatch => Local::Unwatch.into(),
+        Name::Wait => local::wait(args)?.into(),
         Name::Watch => Read::Watch(keys(args)?).into(),
     })
 }
@@ -166,7 +172,7 @@ pub(super) fn value(word: &Bytes) -> Result<Bytes, CommandError> {
 }
 
 #[inline(never)]
-pub(super) fn integer(word: &Bytes) -> Result<i64, CommandError> {
+pub(crate) fn integer(word: &Bytes) -> Result<i64, CommandError> {
     parse_i64(word).ok_or(CommandError::NotInteger)
 }
 

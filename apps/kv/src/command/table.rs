@@ -2,162 +2,7 @@
 
 use acl::Permission;
 
-/// Identifies a command. The commands of the store are in alphabetical order.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Name {
-    /// `APPEND`.
-    Append,
-    /// `AUTH`.
-    Auth,
-    /// `BITCOUNT`.
-    BitCount,
-    /// `BITPOS`.
-    BitPos,
-    /// `CLIENT`.
-    Client,
-    /// `COMMAND`.
-    Command,
-    /// `CONFIG`.
-    Config,
-    /// `COPY`.
-    Copy,
-    /// `DBSIZE`.
-    DbSize,
-    /// `DECR`.
-    Decr,
-    /// `DECRBY`.
-    DecrBy,
-    /// `DEL`.
-    Del,
-    /// `DELEX`.
-    DelEx,
-    /// `DELIFEQ`.
-    DelIfEq,
-    /// `DISCARD`.
-    Discard,
-    /// `ECHO`.
-    Echo,
-    /// `EXEC`.
-    Exec,
-    /// `EXISTS`.
-    Exists,
-    /// `EXPIRE`.
-    Expire,
-    /// `EXPIREAT`.
-    ExpireAt,
-    /// `EXPIRETIME`.
-    ExpireTime,
-    /// `FLUSHALL`.
-    FlushAll,
-    /// `FLUSHDB`.
-    FlushDb,
-    /// `GET`.
-    Get,
-    /// `GETBIT`.
-    GetBit,
-    /// `GETDEL`.
-    GetDel,
-    /// `GETEX`.
-    GetEx,
-    /// `GETRANGE`.
-    GetRange,
-    /// `GETSET`.
-    GetSet,
-    /// `HELLO`.
-    Hello,
-    /// `INCR`.
-    Incr,
-    /// `INCRBY`.
-    IncrBy,
-    /// `INCRBYFLOAT`.
-    IncrByFloat,
-    /// `INFO`.
-    Info,
-    /// `KEYS`.
-    Keys,
-    /// `LCS`.
-    Lcs,
-    /// `MGET`.
-    MGet,
-    /// `MSET`.
-    MSet,
-    /// `MSETNX`.
-    MSetNx,
-    /// `MULTI`.
-    Multi,
-    /// `OBJECT`.
-    Object,
-    /// `PERSIST`.
-    Persist,
-    /// `PEXPIRE`.
-    PExpire,
-    /// `PEXPIREAT`.
-    PExpireAt,
-    /// `PEXPIRETIME`.
-    PExpireTime,
-    /// `PING`.
-    Ping,
-    /// `PSETEX`.
-    PSetEx,
-    /// `PSUBSCRIBE`.
-    PSubscribe,
-    /// `PTTL`.
-    PTtl,
-    /// `PUBLISH`.
-    Publish,
-    /// `PUBSUB`.
-    PubSub,
-    /// `PUNSUBSCRIBE`.
-    PUnsubscribe,
-    /// `QUIT`.
-    Quit,
-    /// `RANDOMKEY`.
-    RandomKey,
-    /// `RENAME`.
-    Rename,
-    /// `RENAMENX`.
-    RenameNx,
-    /// `RESET`.
-    Reset,
-    /// `SCAN`.
-    Scan,
-    /// `SELECT`.
-    Select,
-    /// `SET`.
-    Set,
-    /// `SETBIT`.
-    SetBit,
-    /// `SETEX`.
-    SetEx,
-    /// `SETNX`.
-    SetNx,
-    /// `SETRANGE`.
-    SetRange,
-    /// `STRLEN`.
-    StrLen,
-    /// `SUBSCRIBE`.
-    Subscribe,
-    /// `SUBSTR`.
-    SubStr,
-    /// `TIME`.
-    Time,
-    /// `TOUCH`.
-    Touch,
-    /// `TTL`.
-    Ttl,
-    /// `TYPE`.
-    Type,
-    /// `UNLINK`.
-    Unlink,
-    /// `UNSUBSCRIBE`.
-    Unsubscribe,
-    /// `UNWATCH`.
-    Unwatch,
-    /// `WATCH`.
-    Watch,
-    /// A command of another service.
-    Service,
-}
+use super::name::Name;
 
 /// Which arguments of a command are keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -251,6 +96,9 @@ const CONNECTION: &[&str] = &["noscript", "loading", "stale", "fast", "no_auth",
 /// Commands with subcommands. Redis gives flags only to the subcommands.
 const CONTAINER: &[&str] = &[];
 
+const EVAL_RO: &[&str] =
+    &["readonly", "noscript", "stale", "skip_monitor", "no_mandatory_keys", "movablekeys"];
+const EVAL: &[&str] = EVAL_RO.split_at(1).1;
 const PUBSUB: &[&str] = &["pubsub", "noscript", "loading", "stale"];
 const TRANSACTION: &[&str] = &["noscript", "loading", "stale", "fast", "allow_busy"];
 
@@ -289,6 +137,14 @@ pub static TABLE: &[Spec] = &[
         ("transactions", "2.0.0", "Discard all commands issued after MULTI")),
     row(Name::Echo, "echo", 2, LOCAL, Keys::None,
         ("connection", "1.0.0", "Echo the given string")),
+    row(Name::Eval, "eval", -3, EVAL, Keys::None,
+        ("scripting", "2.6.0", "Run a script")),
+    row(Name::Eval, "eval_ro", -3, EVAL_RO, Keys::None,
+        ("scripting", "7.0.0", "Run a script that only reads")),
+    row(Name::Eval, "evalsha", -3, EVAL, Keys::None,
+        ("scripting", "2.6.0", "Run a cached script")),
+    row(Name::Eval, "evalsha_ro", -3, EVAL_RO, Keys::None,
+        ("scripting", "7.0.0", "Run a cached script that only reads")),
     row(Name::Exec, "exec", 1, &["noscript", "loading", "stale", "skip_slowlog"], Keys::None,
         ("transactions", "1.2.0", "Execute all commands issued after MULTI")),
     row(Name::Exists, "exists", -2, READ, Keys::All,
@@ -315,8 +171,38 @@ pub static TABLE: &[Spec] = &[
         ("string", "2.4.0", "Get a part of a value")),
     row(Name::GetSet, "getset", 3, GROW, Keys::First,
         ("string", "1.0.0", "Set the value of a key and return the old one")),
+    row(Name::Collection, "hdel", -3, WRITE, Keys::First,
+        ("hash", "2.0.0", "Delete fields")),
     row(Name::Hello, "hello", -1, CONNECTION, Keys::None,
         ("connection", "6.0.0", "Handshake with Redis")),
+    row(Name::Collection, "hexists", 3, READ, Keys::First,
+        ("hash", "2.0.0", "Determine if a field exists")),
+    row(Name::Collection, "hget", 3, READ, Keys::First,
+        ("hash", "2.0.0", "Get the value of a field")),
+    row(Name::Collection, "hgetall", 2, READ_SLOW, Keys::First,
+        ("hash", "2.0.0", "Get all fields and values")),
+    row(Name::Collection, "hincrby", 4, GROW, Keys::First,
+        ("hash", "2.0.0", "Add an integer to a field")),
+    row(Name::Collection, "hincrbyfloat", 4, GROW, Keys::First,
+        ("hash", "2.6.0", "Add a decimal number to a field")),
+    row(Name::Collection, "hkeys", 2, READ_SLOW, Keys::First,
+        ("hash", "2.0.0", "Get all fields")),
+    row(Name::Collection, "hlen", 2, READ, Keys::First,
+        ("hash", "2.0.0", "Count the fields")),
+    row(Name::Collection, "hmget", -3, READ, Keys::First,
+        ("hash", "2.0.0", "Get the values of fields")),
+    row(Name::Collection, "hmset", -4, GROW, Keys::First,
+        ("hash", "2.0.0", "Set fields")),
+    row(Name::Collection, "hscan", -3, READ_SLOW, Keys::First,
+        ("hash", "2.8.0", "Find fields")),
+    row(Name::Collection, "hset", -4, GROW, Keys::First,
+        ("hash", "2.0.0", "Set fields")),
+    row(Name::Collection, "hsetnx", 4, GROW, Keys::First,
+        ("hash", "2.0.0", "Set a field if it does not exist")),
+    row(Name::Collection, "hstrlen", 3, READ, Keys::First,
+        ("hash", "3.2.0", "Get the length of a value")),
+    row(Name::Collection, "hvals", 2, READ_SLOW, Keys::First,
+        ("hash", "2.0.0", "Get all values")),
     row(Name::Incr, "incr", 2, GROW, Keys::First,
         ("string", "1.0.0", "Increment the integer value of a key by one")),
     row(Name::IncrBy, "incrby", 3, GROW, Keys::First,
@@ -329,6 +215,14 @@ pub static TABLE: &[Spec] = &[
         ("generic", "1.0.0", "Find all keys matching the given pattern")),
     row(Name::Lcs, "lcs", -3, READ_SLOW, Keys::FirstTwo,
         ("string", "7.0.0", "Find the longest common subsequence")),
+    row(Name::Collection, "lindex", 3, READ_SLOW, Keys::First,
+        ("list", "1.0.0", "Get an element")),
+    row(Name::Collection, "lpush", -3, GROW, Keys::First,
+        ("list", "1.0.0", "Prepend elements")),
+    row(Name::Collection, "ltrim", 4, WRITE_SLOW, Keys::First,
+        ("list", "1.0.0", "Keep a range of elements")),
+    row(Name::Memory, "memory", -2, CONTAINER, Keys::None,
+        ("server", "4.0.0", "Get the memory of a key")),
     row(Name::MGet, "mget", -2, READ, Keys::All,
         ("string", "1.0.0", "Get the values of all the given keys")),
     row(Name::MSet, "mset", -3, GROW_SLOW, Keys::Pairs,
@@ -373,6 +267,8 @@ pub static TABLE: &[Spec] = &[
         ("connection", "6.2.0", "Reset the connection")),
     row(Name::Scan, "scan", -2, READ_SLOW, Keys::None,
         ("generic", "2.8.0", "Incrementally iterate the keys space")),
+    row(Name::Script, "script", -2, CONTAINER, Keys::None,
+        ("scripting", "2.6.0", "Manage the cache of scripts")),
     row(Name::Select, "select", 2, LOCAL, Keys::None,
         ("connection", "1.0.0", "Change the selected database for the current connection")),
     row(Name::Set, "set", -3, GROW_SLOW, Keys::First,
@@ -405,8 +301,50 @@ pub static TABLE: &[Spec] = &[
         ("pubsub", "2.0.0", "Stop listening for messages to the given channels")),
     row(Name::Unwatch, "unwatch", 1, TRANSACTION, Keys::None,
         ("transactions", "2.2.0", "Forget about all watched keys")),
+    row(Name::Wait, "wait", 3, &["noscript"], Keys::None,
+        ("generic", "3.0.0", "Count the replicas that have all writes")),
     row(Name::Watch, "watch", -2, TRANSACTION, Keys::All,
         ("transactions", "2.2.0", "Watch keys, on which the next transaction depends")),
+    row(Name::Collection, "zadd", -4, GROW, Keys::First,
+        ("sorted-set", "1.2.0", "Add members or set their scores")),
+    row(Name::Collection, "zcard", 2, READ, Keys::First,
+        ("sorted-set", "1.2.0", "Count the members")),
+    row(Name::Collection, "zcount", 4, READ, Keys::First,
+        ("sorted-set", "2.0.0", "Count members by score")),
+    row(Name::Collection, "zincrby", 4, GROW, Keys::First,
+        ("sorted-set", "1.2.0", "Add to a score")),
+    row(Name::Collection, "zmscore", -3, READ, Keys::First,
+        ("sorted-set", "6.2.0", "Get scores")),
+    row(Name::Collection, "zpopmax", -2, WRITE, Keys::First,
+        ("sorted-set", "5.0.0", "Take the last members")),
+    row(Name::Collection, "zpopmin", -2, WRITE, Keys::First,
+        ("sorted-set", "5.0.0", "Take the first members")),
+    row(Name::Collection, "zrange", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "1.2.0", "Get a range of members")),
+    row(Name::Collection, "zrangebylex", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "2.8.9", "Get members by name")),
+    row(Name::Collection, "zrangebyscore", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "1.0.5", "Get members by score")),
+    row(Name::Collection, "zrank", 3, READ, Keys::First,
+        ("sorted-set", "2.0.0", "Get the rank of a member")),
+    row(Name::Collection, "zrem", -3, WRITE, Keys::First,
+        ("sorted-set", "1.2.0", "Remove members")),
+    row(Name::Collection, "zremrangebyrank", 4, WRITE_SLOW, Keys::First,
+        ("sorted-set", "2.0.0", "Remove members by rank")),
+    row(Name::Collection, "zremrangebyscore", 4, WRITE_SLOW, Keys::First,
+        ("sorted-set", "1.2.0", "Remove members by score")),
+    row(Name::Collection, "zrevrange", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "1.2.0", "Get members by rank, last first")),
+    row(Name::Collection, "zrevrangebylex", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "2.8.9", "Get members by name, last first")),
+    row(Name::Collection, "zrevrangebyscore", -4, READ_SLOW, Keys::First,
+        ("sorted-set", "2.2.0", "Get members by score, last first")),
+    row(Name::Collection, "zrevrank", 3, READ, Keys::First,
+        ("sorted-set", "2.0.0", "Get the rank from the end")),
+    row(Name::Collection, "zscan", -3, READ_SLOW, Keys::First,
+        ("sorted-set", "2.8.0", "Find members")),
+    row(Name::Collection, "zscore", 3, READ, Keys::First,
+        ("sorted-set", "1.2.0", "Get a score")),
 ];
 
 /// The permission for the command of the store with this name.

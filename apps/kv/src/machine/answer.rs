@@ -6,8 +6,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use keyspace::{CELL_BYTES, CellId, Pieces};
+
 use super::KvMachine;
-use super::cells::{CELL_BYTES, CellId, Pieces};
 use crate::resp::Reply;
 
 /// A reference that keeps an item unchanged in memory. Dropping it has no effect: every reference must be
@@ -151,10 +152,10 @@ impl KvMachine {
             self.read_from(item, field, 0).for_each(|piece| bytes.extend_from_slice(piece));
             Reply::Bulk(bytes.into())
         };
-        let reply = match &answer {
-            Answer::Reply(reply) => reply.clone(),
-            Answer::Value(value) => copy(value, Field::Value),
-            Answer::List(list) => {
+        let reply = match answer {
+            Answer::Reply(reply) => return reply,
+            Answer::Value(ref value) => copy(value, Field::Value),
+            Answer::List(ref list) => {
                 let item = |item: &Option<Pinned>| {
                     item.as_ref().map_or(Reply::Nil, |item| copy(item, list.field))
                 };

@@ -1,12 +1,13 @@
 //! How much data a node can offer to hold.
 
 use base::limits;
+use keyspace::{CELL_BYTES, CONTENT_BYTES};
 use sessions::Settings;
-
-use super::cells::{CELL_BYTES, CONTENT_BYTES};
 
 /// The first version with [`Settings`]. Later versions add state machines.
 pub const VERSION: u32 = 1;
+/// The first version with hashes, sorted sets, lists, scripts and ordered keys.
+pub const TYPES_VERSION: u32 = 10;
 /// Sessions take at most one part in this many of a snapshot, …
 const SESSIONS_SHARE: u64 = 8;
 /// … and at most this many bytes.

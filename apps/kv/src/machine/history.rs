@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 
 use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
+use keyspace::{CellId, tag_of};
 
 use super::KvMachine;
-use super::cells::CellId;
 use super::events::{Event, Events};
-use super::keyspace::tag_of;
 use crate::command::Notifications;
 
 /// Removals are remembered for this many groups of keys, so that their memory is bounded.
@@ -23,7 +22,7 @@ const MISSING: u64 = 1 << 63;
 pub struct History {
     /// The entry that enabled versions; no key has a lower one. Snapshots of the first release contain no
     /// versions, so nodes disagree on earlier ones.
-    since: LogIndex,
+    pub(super) since: LogIndex,
     /// The entry that last removed all keys.
     flushed: LogIndex,
     /// For each group, the entry that last removed one of its keys after that. Groups beyond the end have 0.
@@ -36,6 +35,10 @@ impl History {
     /// A history that begins with this entry.
     pub fn since(since: LogIndex) -> History {
         History { since, ..History::default() }
+    }
+
+    pub(super) fn has_removals(&self) -> bool {
+        self.flushed.0 > 0 || !self.removed.is_empty()
     }
 
     fn note_removal(&mut self, tag: u32, index: u64) {

@@ -19,22 +19,21 @@
 mod answer;
 mod bits;
 mod capacity;
-mod cells;
-mod deadlines;
 mod edit;
 mod events;
 mod export;
 mod history;
-mod item;
-mod keyspace;
+mod kinds;
 mod lcs;
 mod lending;
+mod ordered;
 mod read;
 mod restore;
+mod script_cache;
+mod scripts;
 mod snapshot;
-mod table;
 mod transaction;
-mod walk;
+mod usage;
 mod write;
 
 use alloc::collections::TryReserveError;
@@ -44,6 +43,8 @@ use alloc::vec::Vec;
 use acl::{Grant, Policy};
 use base::{LogIndex, limits};
 use bytes::Bytes;
+pub use keyspace::CELL_BYTES;
+use keyspace::{CONTENT_BYTES, ENTRY_CELLS_MAX, Keyspace};
 pub use sessions::{Draft, Entry, Order, PREFIX_BYTES, Request, RequestId, Settings, Stamp};
 use sessions::{Sessions, Verdict};
 
@@ -51,17 +52,14 @@ use crate::Mutant;
 use crate::command::Write;
 use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
-pub use capacity::{VERSION, supported_settings};
-pub use cells::CELL_BYTES;
-use cells::CONTENT_BYTES;
-use events::Event;
-pub(crate) use events::{EVENTS, Events};
+pub use capacity::{TYPES_VERSION, VERSION, supported_settings};
+pub(crate) use events::{EVENTS, Event, Events};
 use history::History;
-use keyspace::{ENTRY_CELLS_MAX, Keyspace};
 pub use restore::{Restore, RestoreError};
+use script_cache::ScriptCache;
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
-pub(crate) use write::{OUT_OF_MEMORY, REVOKED};
+pub(crate) use write::{NEEDS_UPGRADE, OUT_OF_MEMORY, REVOKED};
 
 /// Memory for applying one entry, in bytes. It is needed in addition to the memory for data.
 pub const RESERVE_BYTES: usize = ENTRY_CELLS_MAX * CELL_BYTES;
@@ -122,6 +120,8 @@ pub enum Decision {
     Policy(Reply, Arc<Policy>),
     /// The command is this write to the store.
     Write(Grant, Write),
+    /// This function executes the command on the store.
+    Execute(fn(&mut KvMachine, &[u8]) -> Reply),
 }
 
 impl From<Reply> for Decision {
@@ -159,6 +159,9 @@ pub struct KvMachine {
     policy: Arc<Policy>,
     keyspace: Keyspace,
     history: History,
+    scripts: ScriptCache,
+    /// Once this node has compiled a script.
+    engine: Option<lua::Engine>,
     /// The events of the entry that is being applied, if somebody listens.
     events: Option<Events>,
     sessions: Sessions,
@@ -198,6 +201,8 @@ impl KvMachine {
             policy: Arc::default(),
             keyspace: Keyspace::new(bytes / CELL_BYTES)?,
             history: History::default(),
+            scripts: ScriptCache::default(),
+            engine: None,
             events: None,
             sessions: Sessions::default(),
             counters: Counters::default(),
@@ -270,7 +275,7 @@ impl KvMachine {
         });
         let Ok((stamp, request)) = entry else { return self.refuse_malformed() };
         self.advance_clock(stamp);
-        let Some((request, write)) = request else { return Applied::TICK };
+        let Some((request, write)) = request else { return self.end_tick() };
         let grant = Write::split_grant(&request.command).0;
         self.apply_request(&request, |machine| machine.execute_granted(grant, &write))
     }
@@ -290,7 +295,7 @@ impl KvMachine {
         self.skip(index);
         let Ok(entry) = Entry::decode(payload) else { return self.refuse_malformed() };
         self.advance_clock(entry.stamp());
-        let Entry::Request { request, .. } = entry else { return Applied::TICK };
+        let Entry::Request { request, .. } = entry else { return self.end_tick() };
         self.apply_request(&request, |machine| {
             match execute(machine.clock_ms(), index, &request.command).into() {
                 Decision::Reply(reply) => reply.into(),
@@ -298,9 +303,15 @@ impl KvMachine {
                     machine.policy = policy;
                     reply.into()
                 }
+                Decision::Execute(execute) => execute(machine, &request.command).into(),
                 Decision::Write(grant, write) => machine.execute_granted(grant, &write),
             }
         })
+    }
+
+    fn end_tick(&mut self) -> Applied {
+        self.seal();
+        Applied::TICK
     }
 
     fn refuse_malformed(&mut self) -> Applied {
@@ -311,10 +322,13 @@ impl KvMachine {
     /// Advances the clock to the time of an entry. Removes expired keys, up to a limit.
     fn advance_clock(&mut self, stamp: Stamp) {
         self.sessions.advance_clock(stamp);
-        for _ in 0..limits::KV_EXPIRED_PER_ENTRY_MAX {
-            let Some(item) = self.keyspace.first_expired(self.clock_ms()) else { break };
-            self.remove(item, Event::Expired);
-            self.counters.expired += 1;
+        let mut removed = 0;
+        while removed < limits::KV_EXPIRED_PER_ENTRY_MAX
+            && let Some(item) = self.keyspace.first_expired(self.clock_ms())
+        {
+            let keys = self.remove_key_or_lease(item, Event::Expired);
+            self.counters.expired += keys as u64;
+            removed += keys.max(1);
         }
     }
 
@@ -329,6 +343,7 @@ impl KvMachine {
         }
         self.settings =
             Settings { version: settings.version.max(self.settings.version), ..settings };
+        self.seal();
     }
 
     /// Skips the entry at `index`, which is not for a state machine: a leader's no-op, for example.
@@ -338,6 +353,7 @@ impl KvMachine {
     pub fn skip(&mut self, index: LogIndex) {
         assert!(index > self.applied, "entry {index} is applied after {}", self.applied);
         self.applied = index;
+        self.keyspace.begin_entry(index);
     }
 
     /// Executes a request, unless it was executed before or is out of order.
@@ -371,6 +387,7 @@ impl KvMachine {
                 Outcome::OutOfOrder
             }
         };
+        self.seal();
         Applied { request: Some(request.id), outcome }
     }
 
@@ -410,45 +427,6 @@ impl KvMachine {
         self.keyspace.next_deadline_ms()
     }
 
-    /// Number of keys. Expired keys count until an entry removes them.
-    pub fn len(&self) -> usize {
-        self.keyspace.len()
-    }
-
-    /// Whether there are no keys.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Number of keys that have a deadline.
-    pub fn deadlines(&self) -> usize {
-        self.keyspace.deadlines()
-    }
-
-    /// Memory used by keys and values, in bytes.
-    pub fn memory_bytes(&self) -> usize {
-        self.keyspace.data_cells() * CELL_BYTES
-    }
-
-    /// Maximum memory for keys and values, in bytes. Until the cluster has agreed on a limit, the real one
-    /// depends on the sizes of the values, and this is an approximation for long ones.
-    pub fn memory_max_bytes(&self) -> usize {
-        match self.settings.version {
-            0 => limits::KV_FIRST_RELEASE_MAX_BYTES,
-            _ => self.data_cells_max() * CELL_BYTES,
-        }
-    }
-
-    /// Memory in use for data, in bytes, including what is about to be freed.
-    pub fn memory_used_bytes(&self) -> usize {
-        self.keyspace.cells().used() * CELL_BYTES
-    }
-
-    /// Memory of orphaned values, which only unsent replies need, in bytes.
-    pub fn orphan_bytes(&self) -> usize {
-        self.keyspace.orphan_cells() * CELL_BYTES
-    }
-
     /// Event counters of the state machine.
     pub fn counters(&self) -> Counters {
         self.counters
@@ -457,7 +435,7 @@ impl KvMachine {
     /// A fingerprint of the whole state, equal on all nodes that have applied the same entries. This reads
     /// all data.
     pub fn digest(&self) -> u64 {
-        self.sessions.fingerprint().with_state(self.keyspace.digest())
+        self.sessions.fingerprint().with_state(self.keyspace.digest() ^ self.scripts.fingerprint())
     }
 
     /// Checks all invariants.

@@ -7,14 +7,13 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
+use keyspace::{CellId, NEVER, position_of};
 
 use super::KvMachine;
 use super::answer::{Answer, Field, List, Pinned};
-use super::cells::CellId;
-use super::item::NEVER;
-use crate::command::{ObjectField, Range, Read, Scan};
+use crate::collections::name_of;
+use crate::command::{BitPos, ObjectField, Range, Read, Scan, WRONG_TYPE};
 use crate::glob::{Exhausted, Matcher};
-use crate::hash::position_of;
 use crate::resp::Reply;
 
 /// `SCAN` stops after this many buckets, which takes about a millisecond, even if it has found few keys.
@@ -40,27 +39,50 @@ impl Read {
             Read::Get(_) | Read::StrLen(_) | Read::Ttl(_) | Read::PTtl(_) | Read::Type(_) => 1,
             Read::ExpireTime(_) | Read::PExpireTime(_) | Read::Object(..) => 1,
             Read::GetRange(..) | Read::GetBit(..) | Read::DbSize | Read::Time => 1,
-            Read::Changed(..) => 1,
+            Read::Changed(..) | Read::Subscribe(_) | Read::Value(_) => 1,
+            Read::Collection(call) => call.words.len(),
             Read::RandomKey => RANDOM_KEY_COST,
             Read::BitCount(..) | Read::BitPos(_) => BITS_COST,
             Read::Lcs(_) => limits::KV_KEYS_LISTED_MAX,
             Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => keys.len(),
             Read::Scan(scan) => scan.count,
+            Read::HasScripts(names) => 4 * names.len(),
             Read::Keys(_) => limits::KV_KEYS_LISTED_MAX,
         }
     }
 }
 
 impl KvMachine {
+    /// Like [`Read::cost`], with the size of a collection. It is set high, so that the service checks its
+    /// memory after each long reply.
+    #[inline]
+    pub(crate) fn cost_of(&self, read: &Read) -> usize {
+        let Read::Collection(call) = read else { return read.cost() };
+        read.cost() + self.length_with(call.key(), 0) / 8
+    }
+
     /// Executes a read on the current state. `now_ms` is the node's estimate of the cluster's time, which is
     /// only used to compute times to live. Which keys are visible depends on [`clock_ms`](Self::clock_ms)
     /// alone.
     pub fn read(&mut self, read: &Read, now_ms: u64) -> Answer {
         match read {
-            Read::Get(key) => match self.visible(key) {
+            Read::Get(key) | Read::Value(key) => match self.visible(key) {
+                item if self.is_collection(item) && matches!(read, Read::Get(_)) => {
+                    WRONG_TYPE.into()
+                }
                 Some(item) => Answer::Value(self.pin(item)),
                 None => Reply::Nil.into(),
             },
+            Read::Collection(call) => self.outcome_of(call).reply.into(),
+            Read::StrLen(key)
+            | Read::GetRange(key, _)
+            | Read::GetBit(key, _)
+            | Read::BitCount(key, _)
+            | Read::BitPos(BitPos { key, .. })
+                if self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
             Read::MGet(keys) => self.get_several(keys),
             Read::Exists(keys) => {
                 Reply::count(keys.iter().filter(|key| self.visible(key).is_some()).count()).into()
@@ -73,12 +95,15 @@ impl KvMachine {
                 self.ttl(key, now_ms, |ttl_ms| ttl_ms.saturating_add(500) / 1000).into()
             }
             Read::PTtl(key) => self.ttl(key, now_ms, |ttl_ms| ttl_ms).into(),
-            Read::Type(key) => Reply::Simple(self.visible(key).map_or("none", |_| "string")).into(),
-            Read::Keys(pattern) => self.keys(pattern),
+            Read::Type(key) => {
+                Reply::Simple(name_of(self.visible(key).map(|it| self.kind(it)))).into()
+            }
+            Read::Keys(pattern) => self.keys(pattern, limits::KV_PATTERN_STEPS_MAX),
+            Read::HasScripts(names) => self.scripts.has_each(names).into(),
             Read::Scan(scan) => self.scan(scan),
             Read::DbSize => Reply::count(self.len()).into(),
             // The service remembers the keys of its client.
-            Read::Watch(_) => Reply::Ok.into(),
+            Read::Watch(_) | Read::Subscribe(_) => Reply::Ok.into(),
             Read::RandomKey => self.random_key().into(),
             Read::ExpireTime(key) => {
                 self.expire_time(key, |unix_ms| unix_ms.saturating_add(500) / 1000).into()
@@ -156,18 +181,23 @@ impl KvMachine {
             return Reply::Nil;
         };
         match field {
+            ObjectField::Encoding if self.is_collection(Some(item)) => Reply::text("listpack"),
             ObjectField::Encoding if self.number(item).is_some() => Reply::text("int"),
             ObjectField::Encoding if self.length(item) <= EMBEDDED_MAX_BYTES => {
                 Reply::text("embstr")
             }
             ObjectField::Encoding => Reply::text("raw"),
+            ObjectField::Memory => {
+                Reply::count(self.keyspace.cells().cells_of(item) * super::CELL_BYTES)
+            }
             ObjectField::RefCount => Reply::Integer(1),
             ObjectField::IdleTime | ObjectField::Freq => NOT_RECORDED,
         }
     }
 
     fn get_several(&mut self, keys: &[Bytes]) -> Answer {
-        let items: Vec<Option<CellId>> = keys.iter().map(|key| self.visible(key)).collect();
+        let string = |key: &Bytes| self.visible(key).filter(|it| !self.is_collection(Some(*it)));
+        let items: Vec<Option<CellId>> = keys.iter().map(string).collect();
         let length = |item: &CellId| self.keyspace.cells().value_bytes(*item);
         let total: usize = items.iter().flatten().map(length).sum();
         if total > limits::KV_REPLY_MAX_BYTES {
@@ -198,7 +228,7 @@ impl KvMachine {
         self.keyspace.items(bucket).filter(|item| cells.deadline_ms(*item) > self.clock_ms())
     }
 
-    fn keys(&mut self, pattern: &[u8]) -> Answer {
+    pub(super) fn keys(&mut self, pattern: &[u8], steps_max: u64) -> Answer {
         if self.len() > limits::KV_KEYS_LISTED_MAX {
             let text = format!(
                 "ERR KEYS lists at most {} keys and there are {}: use SCAN",
@@ -207,7 +237,7 @@ impl KvMachine {
             );
             return Reply::Error(Bytes::from(text)).into();
         }
-        let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
+        let mut matcher = Matcher::new(steps_max);
         let (mut found, mut key, mut next) = (Vec::new(), Vec::new(), 0);
         while let Some(bucket) = self.keyspace.table().next_used(next) {
             for item in self.items_in(bucket) {
@@ -243,7 +273,7 @@ impl KvMachine {
             let verdict = scan.pattern.as_ref().map_or(Ok(true), |it| matcher.matches(it, key));
             // If the matcher exhausts its steps, the other keys of the bucket are returned without
             // matching them, so that no match is ever missed.
-            if scan.strings && verdict != Ok(false) {
+            if scan.kind.is_none_or(|kind| kind == Some(self.kind(item))) && verdict != Ok(false) {
                 found.push(item);
             }
             seen >= scan.count || verdict == Err(Exhausted)

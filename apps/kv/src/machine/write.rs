@@ -7,16 +7,15 @@ use alloc::vec::Vec;
 use acl::{Grant, Policy};
 use base::limits;
 use bytes::Bytes;
+use keyspace::{CellId, ENTRY_CELLS_MAX, Kind, NEVER, Part, Properties, first_release_cost};
 
 use super::answer::Answer;
-use super::cells::CellId;
 use super::events::Event;
-use super::item::{NEVER, item_cells};
-use super::keyspace::{ENTRY_CELLS_MAX, Part, first_release_cost};
 use super::transaction::{Growth, Growths, TOO_LARGE};
 use super::{KvMachine, Settings};
 use crate::command::{
-    ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition, Write,
+    ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition,
+    WRONG_TYPE, Write,
 };
 use crate::resp::{Reply, parse_i64};
 
@@ -30,7 +29,7 @@ pub const REVOKED: Reply = Reply::error(
 );
 
 const OVERFLOW: Reply = Reply::error("ERR increment or decrement would overflow");
-const NEEDS_UPGRADE: Reply = Reply::error(
+pub const NEEDS_UPGRADE: Reply = Reply::error(
     "ERR some members of the cluster do not support this command: upgrade all of them first",
 );
 /// Maximum length of an integer in decimal.
@@ -52,16 +51,32 @@ impl KvMachine {
     #[inline]
     pub(super) fn execute_granted(&mut self, grant: Grant, write: &Write) -> Answer {
         let is_allowed = self.policy.honours(grant);
-        if is_allowed { self.execute(write) } else { REVOKED.into() }
+        if is_allowed { self.execute(grant, write) } else { REVOKED.into() }
     }
 
     /// Executes a write at the current time of the cluster's clock.
-    pub(super) fn execute(&mut self, write: &Write) -> Answer {
+    pub(super) fn execute(&mut self, grant: Grant, write: &Write) -> Answer {
         if let Some(reply) = self.refusal_of(write) {
             return reply.into();
         }
         match write {
             Write::Set(set) => self.set(set),
+            Write::Collection(call) => self.change_collection(call).into(),
+            Write::GetDel(key)
+            | Write::Append { key, .. }
+            | Write::GetEx { key, .. }
+            | Write::SetRange { key, .. }
+            | Write::SetBit { key, .. }
+            | Write::AddDecimal { key, .. }
+                if self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
+            Write::DelIf { key, condition }
+                if condition.compares_value() && self.has_collection(key) =>
+            {
+                WRONG_TYPE.into()
+            }
             Write::GetDel(key) => match self.visible(key) {
                 Some(item) => {
                     let value = self.pin(item);
@@ -89,7 +104,13 @@ impl KvMachine {
                 self.history.notifications = *classes;
                 Reply::Ok.into()
             }
-            Write::Transaction(transaction) => self.execute_all(transaction).into(),
+            Write::Transaction(transaction) => self.execute_all(grant, transaction).into(),
+            Write::Eval(call) => self.within_limits(grant, &mut |run| run.eval(call)).into(),
+            Write::LoadScript(source) => self.load_script(source).into(),
+            Write::FlushScripts => {
+                self.scripts = Default::default();
+                Reply::Ok.into()
+            }
             Write::MSetNx(pairs) => self.set_several_if_absent(pairs).into(),
             Write::DelIf { key, condition } => self.delete_if(key, condition).into(),
             Write::GetEx { key, expiry } => self.get_and_expire(key, *expiry),
@@ -137,7 +158,11 @@ impl KvMachine {
             | Write::Persist(_)
             | Write::Flush
             | Write::Notify(_)
+            | Write::Eval(_)
+            | Write::LoadScript(_)
+            | Write::FlushScripts
             | Write::Transaction(_)
+            | Write::Collection(_)
             | Write::DelIf { .. }
             | Write::GetEx { .. }
             | Write::ExpireAt { .. }
@@ -160,7 +185,7 @@ impl KvMachine {
         let is_first_release = self.settings.version == 0;
         let cost = |key_bytes, value_bytes| match is_first_release {
             true => first_release_cost(key_bytes, value_bytes),
-            false => item_cells(key_bytes, value_bytes),
+            false => self.keyspace.item_cells(key_bytes, value_bytes),
         };
         let cells = self.keyspace.cells();
         let cost_of = |item| cost(cells.key_bytes(item), cells.value_bytes(item));
@@ -197,14 +222,29 @@ impl KvMachine {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[Part<'_>], deadline_ms: u64, event: Event) {
+        self.put_kind(Kind::String, key, value, deadline_ms, event);
+    }
+
+    pub(super) fn put_kind(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: &[Part<'_>],
+        deadline_ms: u64,
+        event: Event,
+    ) {
         if self.events.is_some() {
             self.note_put(event, key);
         }
-        self.keyspace.put(key, value, deadline_ms, self.applied);
+        let lease = if self.keyspace.has_order() { self.lease_after(key, event) } else { 0 };
+        self.keyspace.put(key, value, Properties { kind, deadline_ms, lease });
     }
 
     fn set(&mut self, set: &Set) -> Answer {
         let item = self.visible(&set.key);
+        if set.needs_string() && self.is_collection(item) {
+            return WRONG_TYPE.into();
+        }
         let holds = self.holds(&set.condition, item);
         if holds && !self.has_room(&[(&set.key, set.value.len())]) {
             return OUT_OF_MEMORY.into();
@@ -254,7 +294,8 @@ impl KvMachine {
     }
 
     pub(super) fn set_several(&mut self, pairs: &[(Bytes, Bytes)]) -> Reply {
-        let cells = pairs.iter().map(|(key, value)| item_cells(key.len(), value.len()));
+        let cells =
+            pairs.iter().map(|(key, value)| self.keyspace.item_cells(key.len(), value.len()));
         if cells.sum::<usize>() > ENTRY_CELLS_MAX {
             return TOO_LARGE;
         }
@@ -271,7 +312,8 @@ impl KvMachine {
         let item = self.visible(key);
         let deadline_ms = self.deadline_of(item);
         let Some(number) = item.map_or(Some(0), |item| self.number(item)) else {
-            return NOT_INTEGER;
+            // The encoding of a collection is never a number.
+            return if self.is_collection(item) { WRONG_TYPE } else { NOT_INTEGER };
         };
         let Some(sum) = number.checked_add(delta) else {
             return OVERFLOW;
@@ -337,7 +379,7 @@ impl KvMachine {
     pub(super) fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
         if deadline_ms > self.clock_ms() {
             self.note_item(if deadline_ms == NEVER { Event::Persist } else { Event::Expire }, item);
-            self.keyspace.set_deadline(item, deadline_ms, self.applied);
+            self.keyspace.set_deadline(item, deadline_ms);
         } else {
             self.remove(item, Event::Del);
         }

@@ -19,7 +19,7 @@ use super::Token;
 use super::replies::Replies;
 use super::subscriptions::Topic;
 use super::transaction::Queue;
-use crate::command::{Local, Read};
+use crate::command::{Local, Read, Replying};
 use crate::machine::{Answer, Draft};
 use crate::resp::Protocol;
 
@@ -113,6 +113,8 @@ pub struct Client {
     pub labels: Box<[u8]>,
     /// The protocol of the reply to the next command.
     pub protocol: Protocol,
+    /// Whether it wants the reply to the first pending command.
+    pub replying: Replying,
     /// When the client connected.
     pub opened_at: Instant,
     /// When the last command was received.
@@ -307,7 +309,9 @@ impl State {
     /// Whether the client's next command must wait, because it would overtake this one or depends on it.
     fn holds_input_back(&self) -> bool {
         match self {
-            State::Reading(read) | State::Confirmed(read) => matches!(read, Read::Watch(_)),
+            State::Reading(read) | State::Confirmed(read) => {
+                matches!(read, Read::Watch(_) | Read::Subscribe(_))
+            }
             State::Deferred(local) => !matches!(local, Local::Publish(_)),
             state => state.is_blocked(),
         }
@@ -365,8 +369,14 @@ impl State {
 impl Read {
     /// The memory of a read with many keys, in bytes.
     fn size_bytes(&self) -> usize {
-        let (Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys)) = self else { return 0 };
-        size_of_words(keys)
+        match self {
+            Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) | Read::HasScripts(keys) => {
+                size_of_words(keys)
+            }
+            Read::Collection(call) => size_of_words(&call.words),
+            Read::Subscribe(change) => size_of_words(&change.names),
+            _ => 0,
+        }
     }
 }
 

@@ -62,8 +62,9 @@ impl KvService {
         self.now = self.now.max(now);
         let state = match command {
             Command::Local(Local::Exec) => self.end_transaction(client),
+            Command::Local(Local::Subscribe(change)) => self.admit_subscription(change),
             Command::Local(
-                local @ (Local::Subscribe(_) | Local::Publish(_) | Local::ConfigGet(_)),
+                local @ (Local::Publish(_) | Local::ConfigGet(_) | Local::ClientReply(_)),
             ) => State::Deferred(local),
             // Earlier commands are executed with the rights by which they were allowed.
             Command::Local(local) if local.changes_login() => State::Deferred(local),
@@ -145,9 +146,7 @@ impl KvService {
     /// may free memory.
     pub(super) fn admit_write(&self, client: ClientId, write: &Write) -> State {
         if let Some(refusal) = self.machine.refusal_of(write) {
-            // The entry that enables it may be among those that a restart has yet to apply.
-            let is_replaying = self.machine.applied() < self.replayed;
-            return State::Answered(if is_replaying { REPLAYING } else { refusal }.into());
+            return State::Answered(self.unless_replaying(refusal).into());
         }
         let alone = self.clients.get(&client).is_some_and(|client| client.slots.is_empty());
         if alone && self.machine.lacks_room_for(write) {
@@ -156,7 +155,12 @@ impl KvService {
         State::WriteToStart(write.draft(self.grant_of(client)))
     }
 
-    fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
+    /// The entry that enables a command may be among those that a restart has yet to apply.
+    pub(super) fn unless_replaying(&self, refusal: Reply) -> Reply {
+        if self.machine.applied() < self.replayed { REPLAYING } else { refusal }
+    }
+
+    pub(super) fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
         let deadline = self.now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
         let has_deadline = !state.awaits_only_its_turn();
         let known = self.clients.get_mut(&client).expect("the caller has found the client");
@@ -236,7 +240,7 @@ impl KvService {
                     answer
                 }
                 Answerable::Read(read) => {
-                    *budget = budget.saturating_sub(read.cost());
+                    *budget = budget.saturating_sub(self.machine.cost_of(&read));
                     let answer =
                         self.machine.read_as(known.login, &read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(&read, &answer);
@@ -249,7 +253,11 @@ impl KvService {
                         None => observer.succeeded(token, entry),
                         Some(error) => observer.failed(token, entry, error),
                     });
-                    known.replies.push(answer);
+                    if known.replying.advance() || matches!(answer, Answer::Reply(Reply::Push(_))) {
+                        known.replies.push(answer);
+                    } else {
+                        self.machine.release(answer);
+                    }
                 }
                 Origin::Internal => {
                     self.observation.tell(token, |observer| observer.executed(token, entry));
@@ -393,7 +401,11 @@ impl KvService {
         };
         let (deadline, read) = (*deadline, read.clone());
         self.deadlines.remove(&(deadline.as_nanos(), client, number));
-        self.set_state(client, number, State::Confirmed(read));
+        let state = match read {
+            Read::Subscribe(change) => State::Deferred(Local::Subscribe(change)),
+            read => State::Confirmed(read),
+        };
+        self.set_state(client, number, state);
         self.list(client);
     }
 

@@ -6,11 +6,11 @@
 //! that uses most.
 
 use base::{Duration, Instant, limits};
+use keyspace::position_of;
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
 use super::{ClientId, KvService, Output};
 use crate::command::Read;
-use crate::hash::position_of;
 use crate::resp::Reply;
 
 const IDLE_MAX: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS);
@@ -91,7 +91,7 @@ impl KvService {
 
     /// Maximum memory for clients, in bytes.
     pub fn client_bytes_max(&self) -> usize {
-        self.memory.limits.buffers + self.memory.limits.values
+        self.buffers_max() + self.memory.limits.values
     }
 
     /// Leaves this much of the memory for commands and replies to others, in place of the previous amount.
@@ -112,8 +112,16 @@ impl KvService {
         self.relieve();
     }
 
+    /// The memory for commands and replies that scripts and the list of changes leave.
+    #[inline(always)]
+    fn buffers_max(&self) -> usize {
+        let taken = self.machine.script_bytes() + self.machine.keyspace().history_heap_bytes();
+        let left = self.memory.limits.buffers.saturating_sub(taken);
+        left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES)
+    }
+
     fn is_short_of_memory(&self) -> bool {
-        let ClientMemory { buffers, values, .. } = self.memory.limits;
+        let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
             || self.machine.owes_memory_of_replies()
@@ -121,7 +129,7 @@ impl KvService {
 
     /// Whether less than `spare` bytes are left.
     fn is_out_of_memory(&self, spare: usize) -> bool {
-        let ClientMemory { buffers, values, .. } = self.memory.limits;
+        let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
         self.buffered_bytes + spare > buffers || self.machine.orphan_bytes() + spare > values
     }
 
@@ -131,6 +139,13 @@ impl KvService {
         self.buffered_bytes = self.buffered_bytes + after - before;
         let client = self.client(id);
         client.kept_bytes = client.kept_bytes + after - before;
+    }
+
+    /// Reports a change in what another front end keeps for a client while that may be idle, in bytes.
+    pub fn handle_kept(&mut self, id: ClientId, before: usize, after: usize) {
+        if self.clients.get(&id).is_some() {
+            self.keep(id, before, after);
+        }
     }
 
     /// Whether [`submit`](Self::submit) would accept the client's next command now.

@@ -1,10 +1,10 @@
 //! Tells clients what a log entry has done. Every node applies every entry, so each tells its own clients.
 
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::KvService;
 use super::index::Cursor;
-use crate::hash::position_of;
 use crate::machine::{Answer, EVENTS, Events, Outcome};
 use crate::resp::Reply;
 
@@ -19,7 +19,7 @@ impl KvService {
     /// Passes the events of an entry to the clients.
     #[inline(never)]
     pub(super) fn notify(&mut self, events: &Events, outcome: &mut Outcome) {
-        let publishes = self.machine.applied() > self.replayed && !self.subscribers.is_empty();
+        let publishes = !self.subscribers.is_empty();
         if events.is_flushed {
             self.wake(Cursor::all());
         }
@@ -35,7 +35,9 @@ impl KvService {
             let (channel, text) =
                 (Bytes::copy_from_slice(&message.channel), Bytes::copy_from_slice(&message.text));
             let receivers = self.deliver(&channel, &text);
-            if let Outcome::Executed(Answer::Reply(Reply::Array(replies))) = outcome {
+            if let Outcome::Executed(Answer::Reply(Reply::Array(replies))) = outcome
+                && let Some(position) = position
+            {
                 replies[*position] = Reply::count(receivers);
             }
         }

@@ -19,13 +19,13 @@ use core::ops::Range;
 
 use base::LogIndex;
 use bytes::Bytes;
+use keyspace::position_of;
 
 use super::client::{Client, Origin, Slot, State};
 use super::index::{Cursor, Index};
 use super::{ClientId, KvService};
 use crate::KvMachine;
 use crate::command::{Command, Expiry, Read, Set, SetAnswer, SetCondition, Write};
-use crate::hash::position_of;
 
 /// Sets a key if the condition holds, for example [`SetCondition::Version`]. The reply is the new version as
 /// an integer, or nil if the condition does not hold.
@@ -46,7 +46,7 @@ pub fn delete(key: Bytes, condition: SetCondition) -> Command {
 /// not contain the value, because thousands of clients may get it at once.
 ///
 /// The first comparison is a linearizable read, which fails without a majority. After it, there is no
-/// deadline: cancel the command with [`KvService::close`].
+/// deadline while the node has a leader: cancel the command with [`KvService::close`].
 pub fn wait(key: Bytes, version: LogIndex) -> Command {
     Read::Changed(key, version).into()
 }

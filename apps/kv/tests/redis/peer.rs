@@ -20,13 +20,14 @@ pub trait Peer {
         let hello = &format!("HELLO {protocol}")[..];
         for (connection, lines) in [
             (SUBSCRIBER, ["RESET", hello, "SUBSCRIBE a", "PSUBSCRIBE [_ab]*"]),
-            (CLIENT, ["RESET", hello, "FLUSHALL", "CONFIG SET notify-keyspace-events KEg$xn"]),
+            (CLIENT, ["RESET", hello, "FLUSHALL", "CONFIG SET notify-keyspace-events KEg$lhzxn"]),
         ] {
             for line in lines {
                 self.send(connection, format!("{line}\r\n").as_bytes());
                 assert!(!matches!(self.receive(connection), Reply::Error(_)), "{line}");
             }
         }
+        assert!(!matches!(self.execute(&["SCRIPT".into(), "FLUSH".into()]), Reply::Error(_)));
     }
 
     fn execute(&mut self, words: &[Bytes]) -> Reply {

@@ -13,7 +13,7 @@ use replica::SETTINGS;
 use sessions::Entry;
 use shell::{Listing, Value};
 
-use crate::machines::STORE;
+use crate::machines::{ETCD, STORE};
 use crate::services;
 
 /// The number of entries that are listed by default, and at most.
@@ -61,6 +61,7 @@ fn describe(payload: &Payload, caller: &Caller) -> (&'static str, Option<usize>,
     };
     let (kind, purpose) = match command.machine() {
         STORE => ("store", ""),
+        ETCD => ("store", "a request of an etcd client"),
         SETTINGS => ("settings", "the settings of the cluster change"),
         id => services::of_machine(id)
             .map_or(("unknown", "a command of another service"), |(name, machine)| {
@@ -86,6 +87,7 @@ fn of_store(content: &Bytes, caller: &Caller) -> String {
     };
     let Ok(write) = write else { return "malformed".into() };
     let (name, key, count) = name_and_keys(&write);
+    let name = if let Write::Collection(_) = write { &name.to_ascii_uppercase() } else { name };
     let Some(key) = key.filter(|key| caller.may_read(key)).map(|key| String::from_utf8_lossy(key))
     else {
         return name.into();
@@ -106,6 +108,10 @@ fn name_and_keys(write: &Write) -> (&'static str, Option<&Bytes>, usize) {
         Write::Flush => return ("FLUSHALL", None, 0),
         Write::Transaction(_) => return ("EXEC", None, 0),
         Write::Notify(_) => return ("CONFIG SET notify-keyspace-events", None, 0),
+        Write::Collection(call) => (call.name(), call.key()),
+        Write::Eval(_) => return ("EVAL", None, 0),
+        Write::LoadScript(_) => return ("SCRIPT LOAD", None, 0),
+        Write::FlushScripts => return ("SCRIPT FLUSH", None, 0),
         Write::Set(set) => ("SET", &set.key),
         Write::GetDel(key) => ("GETDEL", key),
         Write::DelIf { key, .. } => ("DEL", key),

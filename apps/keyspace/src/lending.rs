@@ -1,0 +1,154 @@
+//! Lends memory of the store to others: moves items out of the banks that are given up, and takes banks back
+//! when the data needs them.
+//!
+//! An item is moved by writing it again, so replies and snapshots keep its old copy as after any other write.
+
+use alloc::vec::Vec;
+
+use base::LogIndex;
+
+use super::cells::CellId;
+use super::history::Change;
+use super::item::NewItem;
+use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
+use super::table::Bucket;
+
+/// About so many cells are looked at in one step.
+const STEP_CELLS: usize = 4_096;
+/// What finding a bucket costs, counted in cells.
+const BUCKET_CELLS: usize = 8;
+
+/// Where moving items continues: in the table, and then in the history.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Moving {
+    Bucket(Bucket),
+    Change(u64),
+}
+
+enum Step {
+    Begin,
+    Sort,
+    Move,
+    Finish,
+    /// Entries must not wait for a clearance, which a snapshot or a client may hold up.
+    Cancel,
+    Regain,
+}
+
+impl Keyspace {
+    /// Leaves so many cells to others, in place of the previous number.
+    pub fn lend(&mut self, cells: usize) {
+        self.cells.lend(cells);
+    }
+
+    /// Whether lent memory is not returned because replies need values that are stored there.
+    #[inline]
+    pub fn owes_memory_of_replies(&self) -> bool {
+        self.cells.is_clearing() && self.moving.is_none()
+    }
+
+    /// Whether [`Keyspace::settle_loan`] would make progress.
+    #[inline]
+    pub fn has_loan_to_settle(&self) -> bool {
+        !self.cells.is_whole() && self.next_loan_step().is_some()
+    }
+
+    fn next_loan_step(&self) -> Option<Step> {
+        let cells = &self.cells;
+        // A snapshot must not see an item twice, and one that is being restored is in no table yet.
+        let can_move = self.moving.is_some() && self.walk.is_none() && self.incomplete.is_none();
+        match cells.is_clearing() {
+            false if cells.can_give_up_bank(ENTRY_CELLS_MAX) => Some(Step::Begin),
+            false => self.wants_bank().then_some(Step::Regain),
+            // Copies must not get cells that are in the way themselves.
+            true if cells.is_sorting() => Some(Step::Sort),
+            true if cells.is_clear() => Some(Step::Finish),
+            true if cells.available() < ENTRY_CELLS_MAX => Some(Step::Cancel),
+            true => can_move.then_some(Step::Move),
+        }
+    }
+
+    fn wants_bank(&self) -> bool {
+        self.cells.can_regain() && self.cells.available() < 2 * ENTRY_CELLS_MAX
+    }
+
+    /// Does a bounded amount of work to give up memory that is lent, or to regain it.
+    pub fn settle_loan(&mut self) {
+        match self.next_loan_step() {
+            Some(Step::Begin) => {
+                self.cells.begin_clearance(ENTRY_CELLS_MAX);
+                self.moving = Some(Moving::Bucket(0));
+            }
+            Some(Step::Sort) => self.cells.sort(STEP_CELLS),
+            Some(Step::Move) => self.move_items(),
+            Some(Step::Finish) => self.cells.finish_clearance(),
+            Some(Step::Cancel) => self.cells.cancel_clearance(),
+            Some(Step::Regain) => self.cells.regain(),
+            None => {}
+        }
+    }
+
+    fn move_items(&mut self) {
+        let mut work = 0;
+        while work < STEP_CELLS
+            && !self.cells.is_clear()
+            && self.cells.available() >= ENTRY_CELLS_MAX
+        {
+            work += BUCKET_CELLS;
+            self.moving = match self.moving {
+                Some(Moving::Bucket(bucket)) => Some(self.move_in_table(bucket, &mut work)),
+                Some(Moving::Change(position)) => self.move_in_history(position, &mut work),
+                None => return,
+            };
+        }
+    }
+
+    fn move_in_table(&mut self, from: Bucket, work: &mut usize) -> Moving {
+        let Some(bucket) = self.live.next_used(from) else { return Moving::Change(0) };
+        let Some(item) = self.keys_and_leases(bucket).find(|it| self.is_in_the_way(*it, work))
+        else {
+            return Moving::Bucket(bucket + 1);
+        };
+        let copy = self.copy(item);
+        self.take_out(item);
+        self.discard(item);
+        self.take_in(copy);
+        Moving::Bucket(bucket)
+    }
+
+    fn move_in_history(&mut self, from: u64, work: &mut usize) -> Option<Moving> {
+        let position =
+            Some(from.max(self.history.start())).filter(|it| *it < self.history.end())?;
+        let change = self.history.at(position);
+        if let Some(item) = change.old.filter(|it| self.is_in_the_way(*it, work)) {
+            let copy = self.copy(item);
+            self.cells.set_past(copy, LogIndex(self.cells.ended(item)));
+            self.history.set(&mut self.cells, position, Change { old: Some(copy), ..change });
+            self.cells.clear_past(item);
+            self.free(item);
+        }
+        Some(Moving::Change(position + 1))
+    }
+
+    fn is_in_the_way(&self, item: CellId, work: &mut usize) -> bool {
+        let cells = &self.cells;
+        *work += cells.cells_of(item);
+        cells.is_in_the_way(item) || cells.extension(item).is_some_and(|it| cells.is_in_the_way(it))
+    }
+
+    /// Writes an item again. The copy takes its place in the order.
+    fn copy(&mut self, item: CellId) -> CellId {
+        let (cells, mut key) = (&mut self.cells, Vec::new());
+        cells.copy_key(item, &mut key);
+        let (tag, kind, value_bytes) = (cells.tag(item), cells.kind(item), cells.value_bytes(item));
+        let (deadline_ms, modified) = (cells.deadline_ms(item), cells.modified(item));
+        let new = NewItem { tag, kind, key: &key, value_bytes, deadline_ms, modified };
+        let (copy, mut end) = cells.begin_item(new);
+        cells.append_part_of(&mut end, item, 0, value_bytes);
+        if let Some(metadata) = cells.metadata(item) {
+            cells.extend(copy, metadata);
+            self.substitute(item, copy);
+        }
+        copy
+    }
+}
