@@ -99,7 +99,7 @@ impl MemoryPlan {
             spare_lent: 0,
             log: 2_560 * KIB + more / 32,
             snapshots: 320 * KIB,
-            clients: ClientMemory::MIN.buffers + more / 32,
+            clients: ClientMemory::DEFAULT.buffers + more / 32,
             writes: ClientMemory::MIN.writes,
             connections: ConnectionBudget::new(clients, large),
             links: 2_560 * KIB + more / 64,
@@ -111,9 +111,12 @@ impl MemoryPlan {
         };
         let needed = plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES;
         plan.log = plan.log.saturating_sub(needed.saturating_sub(heap_bytes)).max(LOG_MIN_BYTES);
-        let lacking = (plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES).saturating_sub(heap_bytes);
-        let large = large.saturating_sub(lacking.div_ceil(net::host::LARGE_BUFFERS_BYTES));
+        let lacking = |plan: &MemoryPlan| {
+            (plan.sum() + NODE_BYTES + STORE_RELEASED_BYTES).saturating_sub(heap_bytes)
+        };
+        let large = large.saturating_sub(lacking(&plan).div_ceil(net::host::LARGE_BUFFERS_BYTES));
         plan.connections = ConnectionBudget::new(clients, large.max(LARGE_KEPT));
+        plan.clients = plan.clients.saturating_sub(lacking(&plan)).max(ClientMemory::MIN.buffers);
         let spare = heap_bytes.saturating_sub(needed);
         plan.writes = (plan.writes + spare).min(limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
@@ -172,6 +175,7 @@ impl MemoryPlan {
     pub(crate) fn sizes(&self) -> MemorySizes {
         MemorySizes {
             extra_bytes: self.extra,
+            ceded_client_bytes: ClientMemory::DEFAULT.buffers.saturating_sub(self.clients),
             data_bytes: self.data_bytes(),
             reply_bytes: self.replies,
             imported_span_bytes: self.tracing.imported_bytes,
@@ -228,7 +232,7 @@ mod tests {
     fn a_larger_image_takes_from_writes_and_the_log_before_it_takes_from_the_data() {
         // The heap and the store of release 0.2.0 on a machine of 32 MiB.
         let (heap, store) = (24_215_552, 3_828_759);
-        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB, MIB + 960 * KIB] {
+        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB, MIB + 960 * KIB, 2 * MIB + 768 * KIB] {
             let plan = MemoryPlan::of(heap - growth).expect("it is enough");
             assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
         }

@@ -102,6 +102,8 @@ pub struct BootDisk {
 pub struct MemorySizes {
     /// What the node has beyond a machine of 64 MiB.
     pub extra_bytes: usize,
+    /// What the smallest machine lacks of the usual memory for clients.
+    pub ceded_client_bytes: usize,
     /// What the store has for data, and can lend.
     pub data_bytes: usize,
     /// The same for values that only replies need.

@@ -389,6 +389,9 @@ pub const KV_OUTPUT_BYTES: usize = 8 * 1024;
 /// exceeded, the connection that uses most is closed.
 pub const KV_CLIENT_MEMORY_MIN_BYTES: usize = 5 * 1024 * 1024;
 
+/// The smallest machine may give up so much of that for its data.
+pub const KV_CLIENT_MEMORY_CEDED_MAX_BYTES: usize = 832 * 1024;
+
 /// Client memory is considered short when less than this is free: a command of maximum size still fits, both
 /// while it is received and as a pending write.
 pub const KV_CLIENT_MEMORY_LEFT_BYTES: usize = 2 * KV_COMMAND_MAX_BYTES + 64 * 1024;
@@ -448,7 +451,10 @@ const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES >= 2 * ENTRY_PAYLOAD_MAX_BYT
 const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES <= UNCOMMITTED_MAX_BYTES);
 const _: () = assert!(KV_PIPELINE_MAX <= KV_WRITES_IN_FLIGHT_MAX);
 const _: () = assert!(KV_REPLY_MAX_BYTES > VALUE_MAX_BYTES);
-const _: () = assert!(KV_CLIENT_MEMORY_MIN_BYTES >= 2 * KV_CLIENT_MEMORY_LEFT_BYTES);
+const _: () = assert!(
+    KV_CLIENT_MEMORY_MIN_BYTES - KV_CLIENT_MEMORY_CEDED_MAX_BYTES
+        >= 2 * KV_CLIENT_MEMORY_LEFT_BYTES
+);
 // A request is retried several times before the client sees an error.
 const _: () = assert!(KV_ANSWER_WITHIN_MS >= 8 * KV_RETRY_AFTER_MS);
 const _: () = assert!(KV_ANSWER_WITHIN_MS >= 2 * (KV_RETRY_AFTER_MS + KV_RETRY_EXTRA_MAX_MS));

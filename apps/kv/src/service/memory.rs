@@ -43,16 +43,16 @@ pub struct ClientMemory {
 impl ClientMemory {
     /// The minimum for each. A client that waits for one value of any size is not disconnected.
     pub const MIN: ClientMemory = ClientMemory {
-        buffers: limits::KV_CLIENT_MEMORY_MIN_BYTES,
+        buffers: limits::KV_CLIENT_MEMORY_MIN_BYTES - limits::KV_CLIENT_MEMORY_CEDED_MAX_BYTES,
         values: crate::machine::RESERVE_BYTES + SPARE_BYTES,
         writes: limits::KV_WRITES_IN_FLIGHT_MIN_BYTES,
     };
 
     /// For tests and tools.
     pub const DEFAULT: ClientMemory = ClientMemory {
+        buffers: limits::KV_CLIENT_MEMORY_MIN_BYTES,
         values: limits::KV_CLIENT_MEMORY_MIN_BYTES,
         writes: limits::KV_WRITES_IN_FLIGHT_MAX_BYTES,
-        ..ClientMemory::MIN
     };
 }
 

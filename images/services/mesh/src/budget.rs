@@ -9,14 +9,22 @@ const TABLES_MAX_BYTES: usize = 3 << 19;
 /// that, so that the clients keep their minimum.
 pub(super) struct Budget {
     base_bytes: usize,
+    /// For the tables and the reserve together.
+    shared_bytes: usize,
     pub(super) limit_bytes: usize,
     is_busy: bool,
 }
 
 impl Budget {
-    pub(super) fn new(extra_bytes: usize) -> Budget {
+    pub(super) fn new(extra_bytes: usize, ceded_bytes: usize) -> Budget {
         let base_bytes = (1 << 20) + extra_bytes / 64;
-        Budget { base_bytes, limit_bytes: base_bytes + RESERVE_BYTES, is_busy: false }
+        let shared_bytes = TABLES_MAX_BYTES.saturating_sub(ceded_bytes);
+        Budget {
+            base_bytes,
+            shared_bytes,
+            limit_bytes: base_bytes + shared_bytes.min(RESERVE_BYTES),
+            is_busy: false,
+        }
     }
 
     /// Whether the proxy has become busy, or is nearly idle again.
@@ -33,7 +41,7 @@ impl Budget {
     pub(super) fn adjust(&mut self, table_bytes: usize, used_bytes: usize) -> usize {
         self.is_busy ^= self.is_outdated(used_bytes);
         self.limit_bytes =
-            self.base_bytes + TABLES_MAX_BYTES.saturating_sub(table_bytes).min(RESERVE_BYTES);
+            self.base_bytes + self.shared_bytes.saturating_sub(table_bytes).min(RESERVE_BYTES);
         if self.is_busy { self.limit_bytes } else { self.base_bytes }
     }
 }

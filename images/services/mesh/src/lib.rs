@@ -106,7 +106,7 @@ impl MeshService {
     fn new(start: &Start<'_>) -> MeshService {
         let Start { id, region, zone, entropy, probe, memory, seed, .. } = *start;
         let locality = Locality { node: id, region: region.cloned(), zone: zone.cloned() };
-        let budget = Budget::new(memory.extra_bytes);
+        let budget = Budget::new(memory.extra_bytes, memory.ceded_client_bytes);
         let mut proxy = Proxy::new(proxy::Config {
             memory_bytes: budget.limit_bytes,
             via: format!("coterie-{id}"),
