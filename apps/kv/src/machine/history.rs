@@ -103,10 +103,10 @@ impl KvMachine {
     pub(super) fn flush(&mut self) {
         self.history.flushed = self.applied;
         self.history.removed.clear();
-        self.keyspace.clear();
         if let Some(events) = &mut self.events {
-            events.is_flushed = true;
+            events.is_flushed |= !self.keyspace.is_empty();
         }
+        self.keyspace.clear();
     }
 
     /// The setting `notify-keyspace-events`.

@@ -27,6 +27,7 @@ mod kinds;
 mod lcs;
 mod lending;
 mod ordered;
+mod pacing;
 mod read;
 mod restore;
 mod script_cache;
@@ -166,6 +167,8 @@ pub struct KvMachine {
     events: Option<Events>,
     sessions: Sessions,
     counters: Counters,
+    /// See [`KvMachine::needs_pause`].
+    work: usize,
     /// The snapshot in progress.
     snapshot: Option<Snapshot>,
     /// The restore in progress.
@@ -206,6 +209,7 @@ impl KvMachine {
             events: None,
             sessions: Sessions::default(),
             counters: Counters::default(),
+            work: 0,
             snapshot: None,
             restore: None,
             #[cfg(feature = "mutants")]
@@ -303,7 +307,11 @@ impl KvMachine {
                     machine.policy = policy;
                     reply.into()
                 }
-                Decision::Execute(execute) => execute(machine, &request.command).into(),
+                Decision::Execute(execute) => {
+                    let reply = execute(machine, &request.command);
+                    machine.spend_on_bytes(reply.size_bytes());
+                    reply.into()
+                }
                 Decision::Write(grant, write) => machine.execute_granted(grant, &write),
             }
         })

@@ -26,6 +26,8 @@ impl KvMachine {
             // A store that has never had a key lacks no history, and starts at revision 1 like a new etcd.
             let is_new = self.is_empty() && !self.history.has_removals();
             let revision = if is_new { LogIndex(0) } else { self.applied };
+            // A node that catches up gets many of these entries at once.
+            self.spend_on_keys(self.keyspace.unordered());
             self.keyspace.order_more(self.history.since, revision);
         }
         fits
@@ -55,6 +57,7 @@ impl KvMachine {
 
     /// Deletes a key, or a lease with its keys.
     pub fn delete_item(&mut self, item: CellId) {
+        self.spend_on_keys(1);
         self.remove_key_or_lease(item, Event::Del);
     }
 
@@ -65,6 +68,7 @@ impl KvMachine {
             return 1;
         }
         let keys = self.keyspace.keys_of_lease(item);
+        self.spend_on_keys(keys.len());
         keys.iter().for_each(|key| self.remove(*key, event));
         self.keyspace.remove(item);
         keys.len()

@@ -59,6 +59,7 @@ impl KvMachine {
 
     #[inline(never)]
     pub(super) fn load_script(&mut self, source: &[u8]) -> Reply {
+        self.work += source.len() * (lua::STEPS_MAX as usize / lua::SOURCE_MAX_BYTES);
         if let Err(error) = self.engine.get_or_insert_default().check(source) {
             return error;
         }
@@ -77,8 +78,11 @@ impl KvMachine {
     ) -> Reply {
         let events = self.events.clone();
         self.keyspace.begin_undo();
-        match execute(&mut Run { machine: self, grant, steps: lua::STEPS_MAX, is_read_only: false })
-        {
+        let mut run = Run { machine: self, grant, steps: lua::STEPS_MAX, is_read_only: false };
+        let result = execute(&mut run);
+        let left = if result.is_ok() { run.steps } else { 0 };
+        self.work += (lua::STEPS_MAX - left) as usize;
+        match result {
             Ok(reply) => {
                 self.keyspace.end_undo();
                 reply

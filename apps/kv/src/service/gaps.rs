@@ -7,7 +7,8 @@ use base::{Duration, Instant, limits};
 use super::client::{Phase, State};
 use super::client_queue::NOT_READ;
 use super::index::Cursor;
-use super::{KvService, Token};
+use super::subscriptions::Topic;
+use super::{ClientId, KvService, Token};
 use crate::command::{Local, Read, Subscription};
 use crate::resp::Reply;
 
@@ -19,6 +20,9 @@ pub(super) const SKIPPED: Reply = Reply::error(
 );
 pub(super) const UNMATCHED: Reply =
     Reply::error("ERR disconnected: matching the patterns on this node is too much work");
+const FLUSHED: Reply = Reply::error(
+    "ERR disconnected: FLUSHALL has removed keys without events; subscribe and read again",
+);
 const CUT_OFF: Reply = Reply::error(
     "ERR disconnected: this node has no leader and may miss messages; subscribe and read again",
 );
@@ -52,15 +56,40 @@ impl KvService {
     #[cold]
     pub(super) fn end_subscribers(&mut self, mut cursor: Cursor, error: &Reply) {
         while let Some((_, id, _)) = cursor.next(&self.subscribers) {
-            self.unsubscribe_all(id);
-            // Last in the queue, so that it is not taken for the reply to a pending write.
-            if self.client(id).wants_input() {
-                self.enqueue(id, State::Answered(error.clone().into()), Token::NONE);
-            }
-            if let phase @ Phase::Open = &mut self.client(id).phase {
-                *phase = Phase::Finishing;
-            }
-            self.list(id);
+            self.end_subscriber(id, error);
         }
     }
+
+    /// `FLUSHALL` cannot name its keys in bounded time. Tells those who may expect to hear of deletions.
+    #[cold]
+    pub(super) fn end_keyspace_subscribers(&mut self) {
+        let wanted = self.machine.notifications();
+        if wanted.has(b'g') && (wanted.has(b'K') || wanted.has(b'E')) {
+            for id in self.find_clients(&|_, client| client.topics.iter().any(may_have_deletions)) {
+                self.end_subscriber(id, &FLUSHED);
+            }
+        }
+    }
+
+    fn end_subscriber(&mut self, id: ClientId, error: &Reply) {
+        self.unsubscribe_all(id);
+        // Last in the queue, so that it is not taken for the reply to a pending write.
+        if self.client(id).wants_input() {
+            self.enqueue(id, State::Answered(error.clone().into()), Token::NONE);
+        }
+        if let phase @ Phase::Open = &mut self.client(id).phase {
+            *phase = Phase::Finishing;
+        }
+        self.list(id);
+    }
+}
+
+fn may_have_deletions(topic: &Topic) -> bool {
+    const OF_KEY: &[u8] = b"__keyspace@0__:";
+    const OF_EVENT: &[u8] = b"__keyevent@0__:del";
+    let name = &topic.name[..];
+    let special = name.iter().position(|byte| topic.is_pattern() && b"*?[\\".contains(byte));
+    name.starts_with(OF_KEY)
+        || name == OF_EVENT
+        || special.is_some_and(|at| [OF_KEY, OF_EVENT].iter().any(|it| it.starts_with(&name[..at])))
 }

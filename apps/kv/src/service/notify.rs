@@ -41,6 +41,9 @@ impl KvService {
                 replies[*position] = Reply::count(receivers);
             }
         }
+        if events.is_flushed {
+            self.end_keyspace_subscribers();
+        }
     }
 
     /// Publishes the keyspace notifications that `notify-keyspace-events` asks for.

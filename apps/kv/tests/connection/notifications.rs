@@ -42,3 +42,27 @@ fn a_node_that_replays_its_log_does_not_ask_for_an_upgrade() {
     assert!(server.ask(1, "SET k v\nGET k").starts_with("+OK"));
     assert!(server.ask(1, "SETNX k v").ends_with("upgrade all of them first"));
 }
+
+#[test]
+fn flushing_keys_ends_the_subscribers_that_expect_deletions() {
+    for (subscription, is_ended) in [
+        ("SUBSCRIBE __keyspace@0__:k", true),
+        ("SUBSCRIBE __keyevent@0__:del", true),
+        ("PSUBSCRIBE __key*__:*", true),
+        ("PSUBSCRIBE *", true),
+        ("SUBSCRIBE __keyevent@0__:expired *", false),
+        ("PSUBSCRIBE news.*", false),
+    ] {
+        let mut server = Server::upgraded(2);
+        server.ask(2, subscription);
+        server
+            .ask(1, "SET k v\nFLUSHALL\nCONFIG SET notify-keyspace-events KEg\nFLUSHALL\nSET k v");
+        assert_eq!(server.ask(2, ""), "", "nothing that was asked for is missing");
+        server.ask(1, "FLUSHALL");
+        assert_eq!(
+            server.ask(2, "").contains("disconnected: FLUSHALL"),
+            is_ended,
+            "{subscription}"
+        );
+    }
+}

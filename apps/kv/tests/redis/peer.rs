@@ -7,7 +7,7 @@ use crate::reply::Reply;
 /// The connection that sends the commands.
 const CLIENT: usize = 0;
 /// The connection that gets all messages and notifications.
-const SUBSCRIBER: usize = 1;
+pub const SUBSCRIBER: usize = 1;
 
 /// A server with two connections.
 pub trait Peer {

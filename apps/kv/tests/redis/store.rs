@@ -8,7 +8,7 @@ use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp, TYPES_VERSION};
 use kv::service::{ClientId, Config, Output};
 use kv::{Connection, KvService};
 
-use crate::peer::Peer;
+use crate::peer::{Peer, SUBSCRIBER};
 use crate::reply::Reply;
 use crate::server::unix_ms;
 
@@ -21,6 +21,8 @@ pub struct Store {
     /// Each with the bytes that it has sent.
     connections: [(Connection, VecDeque<u8>); 2],
     started_ms: u64,
+    /// What the subscriber has sent to become one.
+    subscription: Vec<u8>,
 }
 
 impl Store {
@@ -42,14 +44,31 @@ impl Store {
         let address = "10.0.2.2:40000".parse().unwrap();
         let open =
             |id| (Connection::open(ClientId(id), address, &mut service, now), VecDeque::new());
-        Store { connections: [1, 2].map(open), service, started_ms }
+        Store { connections: [1, 2].map(open), service, started_ms, subscription: Vec::new() }
+    }
+
+    /// Unlike Redis, the store tells of `FLUSHALL` by ending the connection. All other messages must be equal.
+    fn subscribe_again(&mut self, id: ClientId, now: Instant) {
+        let new = Connection::open(id, "10.0.2.2:40001".parse().unwrap(), &mut self.service, now);
+        let (old, mut sent) =
+            std::mem::replace(&mut self.connections[SUBSCRIBER], (new, VecDeque::new()));
+        old.close(&mut self.service, now);
+        let error = sent.split_off(sent.iter().rposition(|byte| *byte == b'-').unwrap());
+        assert!(Vec::from(error).starts_with(b"-ERR disconnected: FLUSHALL"));
+        for line in std::mem::take(&mut self.subscription).split_inclusive(|byte| *byte == b'\n') {
+            self.send(SUBSCRIBER, line);
+        }
+        self.connections[SUBSCRIBER].1 = sent;
     }
 }
 
 impl Peer for Store {
     fn send(&mut self, connection: usize, request: &[u8]) {
         let now = Instant::from_millis(unix_ms().saturating_sub(self.started_ms));
-        let service = &mut self.service;
+        if connection == SUBSCRIBER && !request.starts_with(b"PING") {
+            self.subscription.extend(request);
+        }
+        let (service, mut closed) = (&mut self.service, None);
         assert_eq!(self.connections[connection].0.receive(request, service, now), request.len());
         while let Some(output) = service.poll_output() {
             let applied = service.applied();
@@ -60,6 +79,7 @@ impl Peer for Store {
                 }
                 Output::ReadIndex { context } => service.handle_read_ready(context, applied, now),
                 Output::Ready { .. } | Output::Broadcast { .. } => {}
+                Output::Close { client } => closed = Some(client),
                 other => panic!("{other:?}"),
             }
         }
@@ -70,6 +90,9 @@ impl Peer for Store {
                 let count = bytes.len();
                 connection.sent(count);
             }
+        }
+        if let Some(ClientId(id)) = closed {
+            self.subscribe_again(ClientId(id + 1), now);
         }
     }
 

@@ -64,6 +64,7 @@ impl Node {
 
     /// Does a bounded amount of work on the state.
     pub(super) fn advance_state(&mut self, now: Instant) {
+        self.state.machine_mut().handle_pause();
         let can_reclaim = self.state.reclaim();
         // The memory of the previous state is freed first.
         if !can_reclaim
@@ -159,7 +160,7 @@ impl Node {
         let first = self.incoming.entries.front().map(|entry| entry.index);
         while left > 0
             && !self.incoming.entries.is_empty()
-            && self.state.serving().is_some_and(KvService::can_apply)
+            && self.state.serving().is_some_and(|kv| kv.can_apply() && !kv.machine().needs_pause())
             && !self.faults.strike()
             && let Some(entry) = self.incoming.entries.pop_front()
         {
