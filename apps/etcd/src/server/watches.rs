@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use etcdapi::watch_response::{CANCEL_REASON, CANCELED, COMPACT_REVISION, CREATED, WATCH_ID};
 use etcdapi::{watch_cancel_request, watch_create_request, watch_request};
 use keyspace::Keys;
+use kv::Mutant;
 use protobuf::{Encoder, Message};
 
 use super::interests::{Interests, place_of};
@@ -85,6 +86,9 @@ impl Watches {
             turn.await_room()?;
             turn.work += 4;
             let has_answered = self.batch.is_none() && self.answer_request(turn)?;
+            if turn.machine().has_bug(Mutant::ProgressOvertakesEvents) && has_answered {
+                self.report_progress(turn);
+            }
             if !self.catch_up(turn)? && !self.report_progress(turn) && !has_answered {
                 return Err(Stop::Later);
             }
@@ -111,10 +115,12 @@ impl Watches {
             Ok(watch_request::CANCEL_REQUEST) => {
                 let id = request.message().get(watch_cancel_request::WATCH_ID).bits;
                 if self.remove(turn, id) {
+                    turn.work += self.behind.len() / 32;
                     self.behind.retain(|(other, _)| *other != id);
                     respond(turn, turn.revision(), &[(WATCH_ID, id), (CANCELED, 1)]);
                 }
             }
+            _ if turn.machine().has_bug(Mutant::ProgressIsIgnored) => {}
             Ok(watch_request::PROGRESS_REQUEST) => self.is_progress_requested = true,
             _ => {}
         }
@@ -123,7 +129,10 @@ impl Watches {
 
     fn create(&mut self, turn: &mut Turn<'_>, request: &[u8]) {
         turn.rest();
-        let (revision, watch) = (turn.revision(), Watch::new(request, turn.revision()));
+        let (revision, mut watch) = (turn.revision(), Watch::new(request, turn.revision()));
+        if turn.machine().has_bug(Mutant::CompactedWatchesGoOn) {
+            watch.seen = watch.seen.max(turn.machine().keyspace().revisions().dropped);
+        }
         let id = match self.admit(
             turn,
             &watch,
@@ -179,7 +188,7 @@ impl Watches {
     }
 
     /// Serves the first watch that is behind. Returns whether there was one.
-    fn catch_up(&mut self, turn: &mut Turn<'_>) -> Result<bool, Error> {
+    fn catch_up(&mut self, turn: &mut Turn<'_>) -> Result<bool, Stop> {
         let Some((id, seen)) = self.behind.pop_front() else { return Ok(false) };
         if seen < turn.machine().keyspace().oldest_in_memory() {
             Error::TooSlow.unless(self.batch.is_none())?;
@@ -188,15 +197,21 @@ impl Watches {
         }
         let watch = self.all.get_mut(&id).expect("a watch that is behind exists");
         let mut batch = self.batch.take().unwrap_or_else(|| watch.measure(turn));
-        if !watch.send(id, &mut batch, turn) {
+        let memory = turn.await_memory(batch.bytes);
+        if memory.is_err() || !watch.send(id, &mut batch, turn) {
             self.batch = Some(batch);
             self.behind.push_front((id, seen));
-        } else if watch.seen < turn.revision() {
+        } else if watch.seen < turn.revision() && !turn.machine().has_bug(Mutant::SlowWatchesSkip) {
             self.behind.push_back((id, watch.seen));
         } else {
+            if turn.machine().has_bug(Mutant::SnapshotsRewindWatches)
+                && watch.seen == turn.revision()
+            {
+                watch.seen = 0;
+            }
             turn.interests.add((place_of(watch.keys()), turn.call.number, id));
         }
-        Ok(true)
+        memory.map(|()| true)
     }
 
     /// No watch is behind. Returns whether there is more to report.
@@ -204,9 +219,11 @@ impl Watches {
         let revision = turn.revision();
         // The client of a watch that starts later would resume too early.
         let has_started = |watch: &Watch| watch.seen <= revision;
-        if core::mem::take(&mut self.is_progress_requested) && self.all.values().all(has_started) {
+        if core::mem::take(&mut self.is_progress_requested) {
             turn.work += self.all.len() / 8;
-            respond(turn, revision, &[(WATCH_ID, NO_ID)]);
+            if self.all.values().all(has_started) {
+                respond(turn, revision, &[(WATCH_ID, NO_ID)]);
+            }
         }
         let Some(from) = self.progress_from.take() else { return false };
         let Some((&id, watch)) = self.all.range_mut(from..).find(|(_, it)| it.wants_progress)
