@@ -79,6 +79,8 @@ pub struct Connection {
     /// Data fills the output up to this size.
     pub(super) output_room: usize,
     pub(super) head_max_bytes: usize,
+    /// etcd's Go clients send whole URLs, or lists of them, as `:authority`.
+    pub(super) is_lenient: bool,
     pub(super) own_streams_max: usize,
     own_stream_window: i32,
     /// False if no stream is blocked, which saves looking at each.
@@ -114,6 +116,7 @@ impl Connection {
     /// so the limit on floods grows with the streams. Their deadlines also fill any table, so it gets 2 KiB.
     pub fn server_for_grpc(streams_max: usize) -> Connection {
         let mut connection = Connection::server_for(streams_max, PROXY_HEAD_MAX_BYTES);
+        connection.is_lenient = true;
         connection.allowance = Allowance::new(streams_max.div_ceil(STREAMS_MAX) as u32);
         connection.write_settings(&[(setting::HEADER_TABLE_SIZE, 2 * 1_024)]);
         connection
@@ -152,6 +155,7 @@ impl Connection {
             trailer_bytes: 0,
             output_room: PAYLOAD_MAX_BYTES,
             head_max_bytes: PROXY_HEAD_MAX_BYTES,
+            is_lenient: false,
             own_streams_max: STREAMS_MAX,
             own_stream_window: STREAM_WINDOW,
             may_have_blocked: Cell::new(false),

@@ -82,6 +82,7 @@ impl Connection {
             self.last_opened = id;
             let mut message =
                 Message::new(Section::Request, self.head_max_bytes, self.last_fields_bytes);
+            message.is_lenient = self.is_lenient;
             self.decode(block, &mut message)?;
             return self.receive_request(id, message, body);
         }

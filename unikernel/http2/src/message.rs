@@ -32,6 +32,8 @@ pub enum Defect {
 /// Collects the fields of one block.
 pub struct Message {
     section: Section,
+    /// Whether an invalid `:authority` counts as none.
+    pub is_lenient: bool,
     /// The first defect. The fields after it are ignored.
     defect: Option<Defect>,
     /// How much further fields may take, as lines of HTTP/1.1.
@@ -54,6 +56,7 @@ impl Message {
     pub fn new(section: Section, max_bytes: usize, expected_bytes: usize) -> Message {
         Message {
             section,
+            is_lenient: false,
             defect: None,
             room_bytes: max_bytes,
             count: 0,
@@ -120,7 +123,9 @@ impl Message {
         self.room_bytes =
             self.room_bytes.checked_sub(name.len() + value.len() + 4).ok_or(Defect::TooLarge)?;
         if name.starts_with(b":") {
-            return self.add_pseudo(value, kind);
+            let is_ignored =
+                matches!(kind, Kind::Invalid) && self.is_lenient && name == b":authority";
+            return if is_ignored { Ok(()) } else { self.add_pseudo(value, kind) };
         }
         if let (Kind::Cookie, Some(cookies)) = (kind, &mut self.cookies) {
             cookies.extend_from_slice(b"; ");

@@ -259,7 +259,9 @@ impl Client {
         );
         let topics: usize = self.topics.iter().map(Topic::size_bytes).sum();
         let queued = self.transaction.as_deref().map_or(0, Queue::size_bytes);
-        assert_eq!(self.kept_bytes, self.labels.len() + queued + self.watched.capacity() + topics);
+        let own = self.labels.len() + queued + self.watched.capacity() + topics;
+        // Another front end adds what it keeps for its client.
+        assert!(self.kept_bytes == own || self.origin == Origin::Internal && self.kept_bytes > own);
         let started = self.slots.len().saturating_sub(1);
         assert!(
             self.slots.iter().take(started).all(|slot| !slot.state.is_blocked()),
