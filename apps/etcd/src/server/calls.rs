@@ -63,6 +63,11 @@ impl Calls {
         Some(call)
     }
 
+    /// Gives a call the next turn.
+    pub(super) fn hurry(&mut self, number: u64) {
+        self.ready.push_front(number);
+    }
+
     /// Wakes those for which a function returns true.
     pub(super) fn wake_all(&mut self, wakes: fn(&mut Call) -> bool) {
         for (number, call) in self.all.iter_mut() {

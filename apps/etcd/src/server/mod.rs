@@ -36,7 +36,7 @@ pub use host::{Facts, Host, Member, Peer};
 use interests::Interests;
 use log::Log;
 use task::Task;
-use turn::{STEP_WORK, Stop, Turn, Wait};
+use turn::{STEP_BYTES, STEP_WORK, Stop, Turn, Wait};
 
 /// Calls that insist on a leader still wait for an election.
 const LEADERLESS_MAX: Duration = Duration::from_millis(3 * limits::ELECTION_TIMEOUT_MAX_MS);
@@ -166,6 +166,10 @@ impl Server {
         now: Instant,
     ) {
         self.log.complete(completion, kv, now, &mut |number, result| {
+            // Nobody is charged for a reply until it is sent.
+            if result.as_ref().is_ok_and(|reply| reply.len() > STEP_BYTES) {
+                self.calls.hurry(number);
+            }
             if let Some(call) = self.calls.wake(number) {
                 call.basics.wait = Wait::Over(result);
             }

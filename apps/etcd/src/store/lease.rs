@@ -23,22 +23,22 @@ pub(crate) const KEYS_MAX: usize = 10_000;
 const TTL_MIN: u64 = 2;
 const TTL_MAX: u64 = 9_000_000_000;
 
-/// A lease belongs to those who have a right to all of its keys. Returns how many were looked at.
+/// A lease belongs to those who have a right to all of its keys. Also returns the work.
 pub(crate) fn check_keys(
     machine: &KvMachine,
     caller: &Caller,
     lease: Lease,
     right: fn(&Caller, Keys<'_>) -> Result<(), Denied>,
-) -> Result<usize, Error> {
+) -> (usize, Result<(), Error>) {
     if right(caller, Keys::ALL).is_ok() {
-        return Ok(0);
+        return (0, Ok(()));
     }
     let mut key = Vec::new();
-    for item in machine.keyspace().keys_of_lease(lease.item) {
+    let verdict = machine.keyspace().keys_of_lease(lease.item).into_iter().try_for_each(|item| {
         machine.keyspace().cells().copy_key(item, &mut key);
-        right(caller, Keys::One(&key)).or(Err(Error::Denied))?;
-    }
-    Ok(lease.keys)
+        right(caller, Keys::One(&key)).or(Err(Error::Denied))
+    });
+    (lease.keys, verdict)
 }
 
 /// Returns the ID, which is chosen here if it is 0.
@@ -74,7 +74,9 @@ pub(crate) fn revoke(
         .keyspace()
         .lease(request.bits(lease_revoke_request::ID))
         .ok_or(Error::LeaseNotFound)?;
-    check_keys(machine, caller, lease, rights::to_delete)?;
+    let (work, verdict) = check_keys(machine, caller, lease, rights::to_delete);
+    machine.spend_on_keys(work);
+    verdict?;
     machine.delete_item(lease.item);
     Ok(())
 }
@@ -88,7 +90,9 @@ pub(crate) fn renew(
     let id = request.bits(lease_keep_alive_request::ID);
     numbers(out, &[(lease_keep_alive_response::ID, id)]);
     if let Some(lease) = machine.keyspace().lease(id) {
-        check_keys(machine, caller, lease, rights::to_put)?;
+        let (work, verdict) = check_keys(machine, caller, lease, rights::to_put);
+        machine.spend_on_keys(work);
+        verdict?;
         if !machine.has_bug(Mutant::RenewalsAreLost) {
             machine.put_lease(id, lease.ttl);
         }
@@ -114,7 +118,7 @@ pub(crate) fn describe(
     let left_ms = cells.deadline_ms(lease.item).saturating_sub(now_ms.max(machine.clock_ms()));
     numbers(out, &[(ID, id), (TTL, left_ms / 1000), (GRANTED_TTL, lease.ttl)]);
     if request.flag(lease_time_to_live_request::KEYS) {
-        check_keys(machine, caller, lease, rights::to_read)?;
+        check_keys(machine, caller, lease, rights::to_read).1?;
         for item in machine.keyspace().keys_of_lease(lease.item) {
             Error::ResponseTooLarge
                 .unless(out.len() + cells.key_bytes(item) < limits::KV_REPLY_MAX_BYTES)?;

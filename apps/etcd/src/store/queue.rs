@@ -73,12 +73,14 @@ pub(crate) fn join(
 ) -> Result<(), Error> {
     use campaign_request::{LEASE, NAME, VALUE};
     let (name, value, given) = (request.bytes(NAME), request.bytes(VALUE), request.bits(LEASE));
+    let queue = Queue::named(name)?;
     let id = if given == 0 { lease::create(machine, 0, DEFAULT_TTL)? } else { given };
     let sign = if id.cast_signed() < 0 { "-" } else { "" };
     let key = [name, format!("/{sign}{:x}", id.cast_signed().unsigned_abs()).as_bytes()].concat();
     let before = machine.keyspace().item_of(&key);
     let created = before.map_or(machine.applied().0, |it| Target::Created.number(machine, it));
-    let winner = || Queue::named(name)?.survey(machine, u64::MAX, 0).map(|[first, _]| first);
+    machine.spend_on_keys(before.map_or(0, |_| machine.keyspace().count_present(queue.keys())));
+    let winner = || queue.survey(machine, u64::MAX, 0).map(|[first, _]| first);
     let joined = if before.is_some() && winner() == Ok(before) { 0 } else { machine.applied().0 };
     if let Err(error) = put(machine, caller, &key, value, id) {
         if let Some(lease) = machine.keyspace().lease(id).filter(|_| given == 0) {

@@ -30,6 +30,8 @@ struct Plan<'a> {
     new_cells: usize,
     freed_cells: usize,
     work: usize,
+    /// The previous items that were measured.
+    pairs: usize,
     response_bytes: usize,
     /// etcd checks all puts before the revisions of ranges.
     range_error: Option<Error>,
@@ -44,11 +46,15 @@ pub(crate) fn run(
     out: &mut Vec<u8>,
 ) -> Result<usize, Error> {
     let mut plan = Plan::default();
-    plan.add(machine, caller, operation)?;
+    let verdict = plan.add(machine, caller, operation);
+    machine.spend_on_keys(plan.work + plan.pairs);
+    verdict?;
     plan.range_error.map_or(Ok(()), Err)?;
     Error::ResponseTooLarge.unless(plan.response_bytes <= limits::KV_REPLY_MAX_BYTES)?;
     Error::TooLarge.unless(plan.new_cells <= ENTRY_CELLS_MAX)?;
     Error::NoSpace.unless(plan.new_cells <= plan.freed_cells + machine.spare_cells())?;
+    // A short request can copy a long value.
+    machine.spend_on_keys(plan.new_cells / 16);
     // Growing by itself, a long response would take twice its memory.
     out.reserve_exact(plan.response_bytes + plan.response_bytes / 64);
     execute(machine, operation, &mut plan.outcomes.iter(), out);
@@ -110,6 +116,7 @@ impl<'a> Plan<'a> {
     }
 
     fn add_pair(&mut self, machine: &KvMachine, item: CellId) {
+        self.pairs += 1;
         self.response_bytes += Pair::of(machine, item).bytes();
     }
 
@@ -171,7 +178,8 @@ impl<'a> Plan<'a> {
             let added = self.puts.iter().filter(|it| it.1 == id).count();
             Error::LeaseFull.unless(lease.keys + added < lease::KEYS_MAX)?;
             if added == 0 {
-                self.spend(lease::check_keys(machine, caller, lease, rights::to_put)?)?;
+                let (work, verdict) = lease::check_keys(machine, caller, lease, rights::to_put);
+                verdict.and(self.spend(work))?;
             }
         }
         Error::KeyNotFound.unless(is_complete)?;

@@ -135,6 +135,8 @@ impl Node {
         let target =
             if is_json { format!("/v3/{}", method.gateway_paths[0]) } else { method.path.into() };
         let mut head = RequestHead { method: "POST".into(), target, ..RequestHead::default() };
+        // As Go's client sends it, though it is invalid.
+        head.authority = "http://127.0.0.1:2379".into();
         head.fields
             .add("content-type", if is_json { b"application/json" } else { b"application/grpc" });
         self.field.iter().for_each(|(name, value)| head.fields.add(name, value.as_bytes()));

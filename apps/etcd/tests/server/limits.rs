@@ -150,6 +150,19 @@ fn keys_of_a_lease() {
 }
 
 #[test]
+fn costly_entries_make_the_node_pause_even_if_they_fail() {
+    let mut node = Node::new();
+    node.fill(0..5_000, 0, 0);
+    for (compare, is_costly) in
+        [(json!({"key": key(0), "version": 1}), false), (all(json!({"version": 1})), true)]
+    {
+        node.replica.handle_pause();
+        node.check(Txn, json!({"compare": [compare], "success": puts(1, 9)}), "lease not found");
+        assert_eq!(node.replica.needs_pause(), is_costly);
+    }
+}
+
+#[test]
 fn leases_in_a_list() {
     let mut node = Node::new();
     node.entry(|machine| (1..=100_000).for_each(|id| machine.put_lease(id, 60)));
