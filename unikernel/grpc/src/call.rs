@@ -24,11 +24,12 @@ pub enum End {
 /// A message that is sent in parts.
 #[derive(Default)]
 pub struct Long {
+    /// The length of all parts, and of those that are missing.
+    pub bytes: usize,
     pub rest_bytes: usize,
     /// JSON that is not queued yet.
     pub held: String,
-    /// Whether the array of the parts has begun.
-    pub has_array: bool,
+    pub converter: Option<protobuf::ToJson>,
 }
 
 /// What the owner waits for since it has found no room.

@@ -3,6 +3,7 @@
 use alloc::format;
 
 use http1::RequestHead;
+use protobuf::ToJson;
 
 use crate::call::End;
 use crate::status::Failure;
@@ -10,9 +11,9 @@ use crate::{Connection, Method};
 
 pub const JSON: &str = "application/json";
 
-/// Some clients parse each chunk of a stream by itself, so the parts of a long message are joined up to this
-/// size.
-const JOINED_BYTES: usize = 256 * 1024;
+/// Some clients parse each chunk of a stream by itself, so the parts of a long message are joined if they
+/// have at most this size as protobuf.
+const JOINED_BYTES: usize = 128 * 1024;
 
 /// What follows the version in the path, if the request is for the gateway.
 pub fn path(head: &RequestHead) -> Option<&str> {
@@ -30,7 +31,9 @@ impl Connection {
     #[inline(never)]
     pub(crate) fn send_json(&mut self, index: usize, method: &Method, message: &[u8]) {
         let call = &mut self.calls[index];
-        let (json, [before, after]) = (method.response.to_json(message), wrapping(method));
+        let [before, after] = wrapping(method);
+        let json =
+            if call.long.is_none() { method.response.to_json(message) } else { before.into() };
         if !core::mem::replace(&mut call.has_sent_head, true) {
             let is_all = call.long.is_none() && !method.streams_responses;
             self.wire.send_head(call.stream, 200, JSON, is_all.then_some(json.len()));
@@ -38,28 +41,27 @@ impl Connection {
         let Some(long) = &mut call.long else {
             return self.enqueue(index, &[before, &json, after].map(str::as_bytes));
         };
-        long.held = [before, &json[..json.len() - 1], if json == "{}" { "" } else { "," }].concat();
+        long.held = json;
+        let converter =
+            ToJson::new(method.response, message.len() + long.rest_bytes, &mut long.held);
+        long.converter.insert(converter).write(message, &mut long.held);
     }
 
-    /// Returns `None` if the part is not a list.
+    /// Returns `None` if the message turns out to be malformed.
     #[inline(never)]
     pub(crate) fn send_json_part(&mut self, index: usize, part: &[u8]) -> Option<()> {
         let call = &mut self.calls[index];
         let (method, long) = (call.method?, call.long.as_mut()?);
-        let json = method.response.to_json(part);
-        let mut text = json[1..].strip_suffix("]}")?;
-        if core::mem::replace(&mut long.has_array, true) {
-            long.held.push(',');
-            text = text.split_once('[')?.1;
-        }
-        let joins = method.streams_responses && self.wire.is_chunked();
-        if joins && long.rest_bytes > 0 && long.held.len() + text.len() < JOINED_BYTES {
-            long.held.push_str(text);
-        } else {
-            let [end, after] =
-                if long.rest_bytes == 0 { ["]}", wrapping(method)[1]] } else { [""; 2] };
+        let converter = long.converter.as_mut()?;
+        converter.write(part, &mut long.held);
+        let is_last = long.rest_bytes == 0;
+        let after =
+            if is_last { converter.is_complete().then(|| wrapping(method)[1])? } else { "" };
+        let joins =
+            method.streams_responses && self.wire.is_chunked() && long.bytes <= JOINED_BYTES;
+        if is_last || !joins {
             let held = core::mem::take(&mut long.held);
-            self.enqueue(index, &[&held, text, end, after].map(str::as_bytes));
+            self.enqueue(index, &[&held, after].map(str::as_bytes));
         }
         Some(())
     }

@@ -45,7 +45,7 @@ impl Connection {
             return self.fail(index, &MISUSE);
         };
         if rest_bytes > 0 {
-            call.long = Some(Box::new(Long { rest_bytes, ..Long::default() }));
+            call.long = Some(Box::new(Long { bytes: rest_bytes, rest_bytes, ..Long::default() }));
         }
         let (true, Wire::Http2(http2)) = (call.is_grpc, &mut self.wire) else {
             return self.send_json(index, method, first);
@@ -59,7 +59,7 @@ impl Connection {
         }
     }
 
-    /// Continues a long message with whole elements of one repeated field, which its first part lacks.
+    /// Continues a long message at any byte. The gateway needs it in the form of [`protobuf::ToJson`].
     pub fn send_part(&mut self, call: CallId, part: &[u8]) {
         let Some(index) = self.calls.find_open(call).filter(|_| !part.is_empty()) else { return };
         let call = &mut self.calls[index];

@@ -9,6 +9,7 @@ extern crate alloc;
 
 mod convert;
 mod from_json;
+mod long_json;
 mod schema;
 mod sink;
 pub mod to_json;
@@ -16,6 +17,7 @@ mod wire;
 
 pub use convert::FromJson;
 pub use from_json::JsonReader;
+pub use long_json::ToJson;
 pub use schema::{DEPTH_MAX, Definition, Schema, Type};
 pub use sink::{Invalid, PIECE_BYTES, Sink, whole_characters};
 pub use wire::{DELIMITED, Encoder, FIXED32, FIXED64, Field, Message, VARINT, short_tag};
