@@ -47,7 +47,7 @@ impl Store {
         Store { connections: [1, 2].map(open), service, started_ms, subscription: Vec::new() }
     }
 
-    /// Unlike Redis, the store tells of `FLUSHALL` by ending the connection. All other messages must be equal.
+    /// Unlike Redis, the store tells of `FLUSHALL` by ending the connection. Other messages must be equal.
     fn subscribe_again(&mut self, id: ClientId, now: Instant) {
         let new = Connection::open(id, "10.0.2.2:40001".parse().unwrap(), &mut self.service, now);
         let (old, mut sent) =
