@@ -150,6 +150,19 @@ fn keys_of_a_lease() {
 }
 
 #[test]
+fn costly_entries_make_the_node_pause_even_if_they_fail() {
+    let mut node = Node::new();
+    node.fill(0..5_000, 0, 0);
+    for (compare, is_costly) in
+        [(json!({"key": key(0), "version": 1}), false), (all(json!({"version": 1})), true)]
+    {
+        node.replica.handle_pause();
+        node.check(Txn, json!({"compare": [compare], "success": puts(1, 9)}), "lease not found");
+        assert_eq!(node.replica.needs_pause(), is_costly);
+    }
+}
+
+#[test]
 fn leases_in_a_list() {
     let mut node = Node::new();
     node.entry(|machine| (1..=100_000).for_each(|id| machine.put_lease(id, 60)));
@@ -158,6 +171,16 @@ fn leases_in_a_list() {
     assert!(node.call(call).body.len() > 500_000);
     node.grant(0, 60);
     node.check(LeaseLeases, json!({}), "exceed 2 MiB");
+    node.redis("FLUSHALL");
+}
+
+#[test]
+fn keys_in_a_queue() {
+    let (mut node, empty) = (Node::new(), keyspace::Part::Zeros(0));
+    let keys = (0..100_000).map(|it| format!("a/{it}").into_bytes());
+    node.entry(|machine| keys.clone().for_each(|key| machine.put_leased(&key, empty, 0)));
+    node.check(Lock, json!({"name": "a"}), "too many keys");
+    node.check(Leader, json!({"name": "a"}), json!({"kv": {"key": "a/0"}}));
     node.redis("FLUSHALL");
 }
 
