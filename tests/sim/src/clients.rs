@@ -43,7 +43,7 @@ const LONG_MAX_BYTES: u64 = 200_000;
 const DELETE_IF: &str =
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
 /// Exceeds the limit on memory, or sometimes that on steps, which takes longer.
-const ABORT: &str = "redis.call('del', KEYS[1]) redis.call('set', KEYS[1], ARGV[1]) \
+const ABORT: &str = "redis.call('del', KEYS[1]) redis.call('set', KEYS[1], 'aborted') \
     while ARGV[1] % 16000 == 0 do end return string.rep('x', 1e6)";
 
 /// A request of a client: an operation on a key.

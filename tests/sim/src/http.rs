@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use base::{Duration, Instant, NodeId};
-use net::addresses::GATEWAY_MAC;
+use net::addresses::{GATEWAY_MAC, outside_mac};
 use net::host::{Config, ConnectionId, HostStack};
 use node::Outside;
 use pool::{Frame, PAGE_BYTES, Pool};
@@ -83,6 +83,12 @@ impl Host {
         };
         let packets = Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES);
         Host { stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN), packets }
+    }
+
+    /// Tells it the hardware addresses of all nodes. By itself, it asks for only one per second.
+    pub(crate) fn introduce_nodes(&mut self) {
+        let ids = (1..=base::limits::CLUSTER_NODES_MAX as u16).map(crate::plan::node);
+        self.stack.set_neighbours(ids.map(|id| (outside(id).address.into(), outside_mac(id))));
     }
 
     pub(crate) fn connect(&mut self, id: NodeId, port: u16) -> ConnectionId {

@@ -26,7 +26,7 @@ pub enum Operation {
     Swap(i64, i64),
     /// Deletes the key if it has this number.
     DeleteIf(i64),
-    /// A script that sets a number, and then exceeds a limit.
+    /// A script that writes, and then exceeds a limit. The number chooses which.
     Abort(i64),
 }
 

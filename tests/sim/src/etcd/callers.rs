@@ -240,9 +240,8 @@ pub(super) fn http_outcome(
             let is_right = oracle
                 .pair_at(key, *version)
                 .is_some_and(|it| (it.modified, &it.value) == (*version, body));
-            // There are no versions until the cluster has agreed on its settings.
             assert!(
-                is_right || *version == 0,
+                is_right || *version <= oracle.unversioned,
                 "revisions: {key} was not set to {body} at {version}"
             );
             Outcome::Value(body.parse().ok())

@@ -109,6 +109,8 @@ pub(crate) struct Oracle {
     pub(super) reported: BTreeSet<u64>,
     /// The latest revision that is committed or that a client has heard of.
     pub(super) revision: u64,
+    /// The last entry before the cluster agreed on its settings. Snapshots up to it have no versions.
+    pub(super) unversioned: u64,
     drift_ppm: u64,
 }
 
@@ -130,6 +132,7 @@ impl Oracle {
             leases: BTreeMap::new(),
             reported: BTreeSet::new(),
             revision: 0,
+            unversioned: 0,
             drift_ppm: plan.tuning.clock_error_max_ppm,
         }
     }
@@ -159,6 +162,9 @@ impl Oracle {
             let keyspace = self.machine().keyspace();
             let (was_ordered, before) = (keyspace.is_ordered(), keyspace.revisions());
             let is_etcd = self.apply(entry.expect("an entry is in memory until it is durable"));
+            if self.machine().settings().version == 0 {
+                self.unversioned = index.0;
+            }
             self.follow_leases(is_etcd, time, counts);
             (0..KEYS.len()).for_each(|key| self.follow_key(key, index.0));
             let keyspace = self.store.machine().keyspace();
@@ -223,6 +229,8 @@ impl Oracle {
         if new.as_ref() == old {
             return;
         }
+        let is_aborted = new.as_ref().is_some_and(|it| it.value == "aborted");
+        assert!(!is_aborted, "scripts: one that has exceeded a limit has changed {key}");
         let mut previous = old.cloned();
         // One entry can let a key expire, and create it again.
         if previous.is_some() && new.as_ref().is_none_or(|it| it.created == index) {

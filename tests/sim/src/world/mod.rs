@@ -209,6 +209,9 @@ impl World {
             prng,
             plan,
         };
+        if world.plan.has_etcd {
+            world.host().introduce_nodes();
+        }
         world.ids().for_each(|id| world.start(id));
         world
     }

@@ -279,6 +279,11 @@ impl World {
         self.machine(id).raft().map_or(Term(0), raft::RaftNode::term)
     }
 
+    /// The parts of snapshots that a node has received since its start.
+    pub fn snapshot_parts(&self, id: NodeId) -> u64 {
+        self.machine(id).raft().map_or(0, |raft| raft.counters().snapshot_parts_stored)
+    }
+
     /// Ends all faults, and checks that the cluster recovers.
     pub fn check_recovery(&mut self) -> super::Summary {
         self.recover();

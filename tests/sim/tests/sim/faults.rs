@@ -145,3 +145,27 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
     }
     assert!(elected > 0, "one of them was elected");
 }
+
+/// Regression test: the leader went on asking its disk for an offset beyond the end of its new snapshot (found
+/// by the profile `etcd`, where compactions shrink the state).
+#[test]
+fn an_interrupted_transfer_starts_over_with_a_shorter_snapshot() {
+    let mut world = crate::scenarios::quiet_cluster(1, 10);
+    let (leader, away) = (crate::scenarios::leader(&mut world), world.follower());
+    world.run_for(Duration::from_secs(1));
+    world.crash(away);
+    world.store(leader, "long", vec![0; 600_000]);
+    let take_snapshots = |world: &mut World| {
+        for _ in 0..40 {
+            world.run_for(Duration::from_millis(20));
+            world.ask(leader);
+        }
+    };
+    take_snapshots(&mut world);
+    world.start(away);
+    world.wait_for(1, 1_000, |world| (world.snapshot_parts(away) > 1).then_some(()));
+    world.crash(away);
+    world.command(leader, "DEL long");
+    take_snapshots(&mut world);
+    world.check_recovery();
+}

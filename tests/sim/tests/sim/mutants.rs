@@ -91,7 +91,7 @@ found! {
     a_subscriber_that_is_not_told_of_a_snapshot:
         Bug::Kv(kv::Mutant::SubscribersMissSnapshots), Some(Profile::Etcd), "subscribers";
     a_script_that_is_not_rolled_back:
-        Bug::Kv(kv::Mutant::ScriptsAreNotRolledBack), Some(Profile::Etcd), "linearizability";
+        Bug::Kv(kv::Mutant::ScriptsAreNotRolledBack), Some(Profile::Etcd), "scripts";
     a_range_without_confirmation:
         Bug::Kv(kv::Mutant::RangesSkipConfirmation), Some(Profile::Etcd), "real time";
     two_writes_that_report_one_revision:
