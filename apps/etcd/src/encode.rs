@@ -30,7 +30,10 @@ pub(crate) fn nested(out: &mut Vec<u8>, field: u8, fields: &[(u8, u64)]) {
 #[inline(never)]
 pub(crate) fn begin(out: &mut Vec<u8>, field: u8, length: usize) {
     if length > 0 {
-        out.reserve(delimited_bytes(length));
+        // Some numbers may follow a long value, and must not double the buffer.
+        if out.capacity() - out.len() < delimited_bytes(length) {
+            out.reserve_exact(length + 64 + out.len() / 4);
+        }
         Encoder(out).array([short_tag(field, DELIMITED)]).varint(length as u64);
     }
 }

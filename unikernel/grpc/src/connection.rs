@@ -161,6 +161,11 @@ impl Connection {
             + self.queued_bytes
     }
 
+    /// The part of that for messages that are arriving.
+    pub fn input_bytes(&self) -> usize {
+        self.pools.memory_bytes()
+    }
+
     /// The next event. Polling also does the work that received bytes cause, and can add output.
     pub fn poll_event(&mut self) -> Option<Event> {
         loop {

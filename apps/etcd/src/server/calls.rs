@@ -47,8 +47,16 @@ impl Calls {
     ) -> u64 {
         self.begun += 1;
         let (number, wait, task, client) = (self.begun, Wait::Nothing, Task::Receive, Some(client));
-        let basics =
-            Basics { number, id, method, caller, wait, has_written: false, is_parked: false };
+        let basics = Basics {
+            number,
+            id,
+            method,
+            caller,
+            wait,
+            has_written: false,
+            is_parked: false,
+            outbox: Default::default(),
+        };
         let call = Call { basics, task, client, needs_leader, bytes: 0, lag: None, is_ready: true };
         self.all.insert(number, Box::new(call));
         self.ready.push_back(number);

@@ -10,7 +10,7 @@ use http1::RequestHead;
 use kv::KvService;
 use kv::service::ClientId;
 
-use super::calls::Calls;
+use super::calls::{Call, Calls};
 use super::host::{Host, Peer};
 use super::login::LastLogin;
 use super::maintenance;
@@ -28,7 +28,8 @@ pub(super) struct Client {
     login: LastLogin,
     /// Its calls with their numbers, ascending.
     pub(super) calls: VecDeque<(CallId, u64)>,
-    pub(super) call_bytes: usize,
+    call_bytes: usize,
+    pub(super) outbox_bytes: usize,
     /// What the store has been told: the memory in transit, and that at rest.
     pub(super) charged: (usize, usize),
     pub(super) has_moved: bool,
@@ -47,6 +48,7 @@ impl Client {
             login,
             calls,
             call_bytes: 0,
+            outbox_bytes: 0,
             charged: (0, 0),
             has_moved: false,
             is_touched: false,
@@ -60,6 +62,18 @@ impl Client {
 
     pub(super) fn forget(&mut self, call: CallId) -> Option<u64> {
         Some(self.calls.remove(self.position(call)?)?.1)
+    }
+
+    /// Counts the memory of a call until its next turn.
+    pub(super) fn count(&mut self, call: &mut Call) {
+        call.bytes = size_of::<Call>() + call.task.memory_bytes();
+        self.call_bytes += call.bytes;
+        self.outbox_bytes += call.basics.outbox.0.capacity();
+    }
+
+    pub(super) fn discount(&mut self, call: &Call) {
+        self.call_bytes -= call.bytes;
+        self.outbox_bytes -= call.basics.outbox.0.capacity();
     }
 
     /// Handles what has happened on the connection. Returns whether that was anything.
@@ -97,7 +111,8 @@ impl Client {
                 }
                 Event::Cancelled(call) => {
                     if let Some(call) = self.forget(call).and_then(|number| calls.wake(number)) {
-                        (self.call_bytes, call.client) = (self.call_bytes - call.bytes, None);
+                        self.discount(call);
+                        call.client = None;
                     }
                 }
             }
@@ -142,7 +157,8 @@ impl Client {
         }
         let bytes = self.connection.memory_bytes();
         let resting = bytes.min(RESTING_BYTES + self.calls.len() * RESTING_CALL_BYTES);
-        let charged = (bytes - resting, size_of::<Client>() + resting + self.call_bytes);
+        let charged =
+            (bytes - resting + self.outbox_bytes, size_of::<Client>() + resting + self.call_bytes);
         let before = core::mem::replace(&mut self.charged, charged);
         if core::mem::take(&mut self.has_moved) || before != charged {
             kv.handle_kept(self.id, before.1, charged.1);

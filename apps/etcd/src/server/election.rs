@@ -76,7 +76,7 @@ impl Candidate {
             _ => (campaign_response::LEADER, self.leader_key()),
         };
         Encoder(&mut out).bytes(field, content);
-        turn.send(&out);
+        turn.send(out);
         Ok(())
     }
 }
@@ -127,7 +127,7 @@ impl Observer {
         if self.told.replace((pair.metadata.created, pair.modified)) != self.told {
             let mut out = turn.header(self.seen);
             pair.write(machine, leader_response::KV, &mut out);
-            turn.send(&out);
+            turn.send(out);
         }
         Ok(())
     }

@@ -98,9 +98,8 @@ impl LongRange {
             out.len() >= self.bytes.min(STEP_BYTES)
         });
         self.bytes -= out.len();
-        turn.work += out.len() / 64;
         if !out.is_empty() {
-            turn.connection.send_part(turn.call.id, &out);
+            turn.send_part(out);
         }
         Ok(())
     }

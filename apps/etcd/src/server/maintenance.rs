@@ -79,7 +79,7 @@ pub(super) fn answer(turn: &mut Turn<'_>, request: &[u8]) -> Result<(), Stop> {
         // Cells do not fragment.
         _ => {}
     }
-    turn.send(&out);
+    turn.send(out);
     Ok(())
 }
 

@@ -129,7 +129,8 @@ impl Server {
         transfer: &mut dyn FnMut(&mut grpc::Connection, bool) -> bool,
     ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        let may_receive = kv.may_buffer(id, client.charged.0);
+        // A client that only has output must be heard, because it widens its windows as it reads.
+        let may_receive = kv.may_buffer(id, client.connection.input_bytes());
         if !may_receive && !core::mem::replace(&mut client.is_starved, true) {
             self.starved.push(id);
             self.log.retry_soon(now);
@@ -262,7 +263,7 @@ impl Server {
         };
         let is_revoked = !policy.honours(basics.caller.grant) || policy.is_locked() && is_clear();
         Some(match () {
-            () if basics.has_written => return None,
+            () if basics.has_written || matches!(call.task, Task::Done) => return None,
             () if self.is_draining => Error::Stopped.into(),
             // Clients open a stream again, and repeat another call with a new token.
             () if is_revoked && METHODS[basics.method as usize].streams_responses => {
@@ -294,11 +295,13 @@ impl Server {
             self.abandon(call, kv, now);
             return 0;
         };
+        client.discount(&call);
         let (connection, peer, log, interests) =
             (&mut client.connection, &client.peer, &mut self.log, &mut self.interests);
         let mut turn = Turn {
             call: &mut call.basics,
             client: id,
+            is_client_busy: client.outbox_bytes > 0,
             connection,
             peer,
             kv,
@@ -314,13 +317,11 @@ impl Server {
         if !core::mem::replace(&mut client.is_touched, true) {
             self.touched.push(id);
         }
-        client.call_bytes -= call.bytes;
         let result = match result {
             Ok(()) => Ok(()),
             Err(Stop::Failed(error)) => Err(error.status()),
             Err(stop) => {
-                call.bytes = size_of::<Call>() + call.task.memory_bytes();
-                client.call_bytes += call.bytes;
+                client.count(&mut call);
                 // Its write may have made it miss a reason to end.
                 let is_hindered = had_written && self.hindrance(&call, kv).is_some();
                 self.suspend(call, is_hindered || matches!(stop, Stop::Again));

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use etcdapi::{Method, campaign_request};
 use keyspace::Keys;
 use kv::Mutant;
+use protobuf::{Encoder, Message};
 
 use super::election::{self, Candidate, Observer};
 use super::interests::Interests;
@@ -53,12 +54,14 @@ impl Task {
                     turn.await_data(*is_serializable)?;
                     read(turn, request)?
                 }
-                Task::Maintain(request) => return maintenance::answer(turn, request),
-                Task::LongRange(range) => return range.advance(turn),
-                Task::Watch(watches) => return watches.advance(turn),
-                Task::Campaign(candidate) => return candidate.advance(turn),
-                Task::Observe(observer) => return observer.advance(turn),
-                Task::Done => return Ok(()),
+                Task::Maintain(request) => {
+                    maintenance::answer(turn, request).map(|()| Task::Done)?
+                }
+                Task::LongRange(range) => range.advance(turn).map(|()| Task::Done)?,
+                Task::Watch(watches) => watches.advance(turn).map(|()| Task::Done)?,
+                Task::Campaign(candidate) => candidate.advance(turn).map(|()| Task::Done)?,
+                Task::Observe(observer) => observer.advance(turn).map(|()| Task::Done)?,
+                Task::Done => return turn.flush(),
             }
         }
     }
@@ -137,6 +140,8 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
         _ => return Ok(Task::Maintain(request)),
     };
     turn.allow(verdict)?;
+    let request =
+        if method == Method::LeaseKeepAlive { join_renewals(turn, request) } else { request };
     turn.work += request.len() / 64;
     Ok(if writes {
         Task::Write(request, reply_bytes)
@@ -153,10 +158,33 @@ fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>, reply_bytes: usize) -> Resu
     let (revision, body) = split_reply(&reply);
     let is_shared = turn.machine().has_bug(Mutant::WritesShareRevisions);
     let mut out = turn.header(if is_shared { turn.revision() } else { revision });
-    out.extend_from_slice(body);
-    drop(reply);
-    turn.send(&out);
-    Ok(if turn.call.method == Method::LeaseKeepAlive { Task::Receive } else { Task::Done })
+    if turn.call.method == Method::LeaseKeepAlive {
+        Message(body).for_each(|renewal| turn.send([&out, renewal.bytes].concat()));
+        return Ok(Task::Receive);
+    }
+    if body.len() <= STEP_BYTES {
+        out.extend_from_slice(body);
+        turn.send(out);
+    } else {
+        let (length, mut body) = (body.len(), Vec::from(reply));
+        body.truncate(length);
+        turn.send_after(&out, body);
+    }
+    Ok(Task::Done)
+}
+
+/// Joins the renewals that have arrived into one command: a client has one stream for all of its leases.
+fn join_renewals(turn: &mut Turn<'_>, first: Vec<u8>) -> Vec<u8> {
+    use etcdapi::lease_keep_alive_request::ID;
+    let (mut command, mut next) = (Vec::new(), Some(first));
+    for count in 1.. {
+        let Some(request) = next.take() else { break };
+        Encoder(&mut command).integer(ID, Message(&request).get(ID).bits);
+        if count < lease::renewals_max(&turn.call.caller) {
+            next = turn.connection.take_message(turn.call.id);
+        }
+    }
+    command
 }
 
 fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
@@ -193,6 +221,6 @@ fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
             }
         },
     }
-    turn.send(&out);
+    turn.send(out);
     Ok(Task::Done)
 }

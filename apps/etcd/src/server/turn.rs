@@ -62,6 +62,9 @@ pub(super) struct Basics {
     /// Whether that is for a write, whose result the client must learn whatever happens.
     pub(super) has_written: bool,
     pub(super) is_parked: bool,
+    /// A long part of a response, and how much of it is sent. The connection gets it in pieces, because it would
+    /// make a copy, and another one as JSON.
+    pub(super) outbox: (Vec<u8>, usize),
 }
 
 impl Basics {
@@ -80,6 +83,8 @@ impl Basics {
 pub(super) struct Turn<'a> {
     pub(super) call: &'a mut Basics,
     pub(super) client: ClientId,
+    /// Whether other calls of the client have something in their outboxes.
+    pub(super) is_client_busy: bool,
     pub(super) connection: &'a mut Connection,
     pub(super) peer: &'a Peer,
     pub(super) kv: &'a mut KvService,
@@ -116,13 +121,56 @@ impl Turn<'_> {
         out
     }
 
-    pub(super) fn send(&mut self, message: &[u8]) {
-        self.work += 8 + message.len() / 64;
-        self.connection.send(self.call.id, message);
+    pub(super) fn send(&mut self, message: Vec<u8>) {
+        self.send_after(&[], message);
+    }
+
+    /// Sends a message of two parts. A long second one is not copied.
+    #[inline(never)]
+    pub(super) fn send_after(&mut self, head: &[u8], mut rest: Vec<u8>) {
+        if rest.len() > 2 * STEP_BYTES {
+            self.connection.send_long(self.call.id, head, rest.len());
+            return self.send_part(rest);
+        }
+        if !head.is_empty() {
+            rest = [head, &rest].concat();
+        }
+        self.work += 8 + rest.len() / 64;
+        self.connection.send(self.call.id, &rest);
+    }
+
+    /// Continues a long message. The next part must [wait](Self::await_room).
+    pub(super) fn send_part(&mut self, part: Vec<u8>) {
+        self.work += part.len() / 64;
+        match part.len() > 2 * STEP_BYTES {
+            true => self.call.outbox = (part, 0),
+            false => self.connection.send_part(self.call.id, &part),
+        }
+    }
+
+    /// Waits until the outbox is empty.
+    #[inline]
+    pub(super) fn flush(&mut self) -> Result<(), Stop> {
+        while !self.call.outbox.0.is_empty() {
+            self.await_connection()?;
+            let (bytes, sent) = &mut self.call.outbox;
+            let end = bytes.len().min(*sent + STEP_BYTES);
+            self.connection.send_part(self.call.id, &bytes[*sent..end]);
+            (*sent, self.work) = (end, self.work + STEP_WORK / 2);
+            if end == bytes.len() {
+                self.call.outbox = Default::default();
+            }
+        }
+        Ok(())
     }
 
     /// Waits until the client has read most of what it has got.
     pub(super) fn await_room(&mut self) -> Result<(), Stop> {
+        self.flush()?;
+        self.await_connection()
+    }
+
+    fn await_connection(&self) -> Result<(), Stop> {
         match self.connection.has_room(self.call.id) {
             true if self.work < STEP_WORK => Ok(()),
             true => Err(Stop::Again),
@@ -130,9 +178,11 @@ impl Turn<'_> {
         }
     }
 
-    /// While the memory for clients is short, only one of them at a time gets a long response.
+    /// While the memory for clients is short, there is only one long response at a time.
     pub(super) fn await_memory(&mut self, bytes: usize) -> Result<(), Stop> {
-        let has_memory = bytes <= 2 * STEP_BYTES || self.kv.may_buffer(self.client, bytes);
+        let has_memory = bytes <= 2 * STEP_BYTES
+            || !self.kv.is_short_of_memory()
+            || !self.is_client_busy && self.kv.may_buffer(self.client, bytes);
         if has_memory { Ok(()) } else { Err(self.retry()) }
     }
 

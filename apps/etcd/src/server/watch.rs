@@ -118,14 +118,12 @@ impl Watch {
                 &[(WATCH_ID, id), (FRAGMENT, (self.wants_fragments && !is_last).into())],
             );
             if self.wants_fragments || is_first && is_last {
-                out.append(&mut events);
-                turn.send(&out);
+                turn.send_after(&out, events);
             } else {
                 if is_first {
                     turn.connection.send_long(turn.call.id, &out, events.len() + batch.bytes);
                 }
-                turn.work += events.len() / 64;
-                turn.connection.send_part(turn.call.id, &events);
+                turn.send_part(events);
             }
             self.is_quiet = false;
         }

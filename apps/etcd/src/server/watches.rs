@@ -44,7 +44,7 @@ pub(super) struct Watches {
 fn respond(turn: &mut Turn<'_>, revision: u64, fields: &[(u8, u64)]) {
     let mut out = turn.header(revision);
     numbers(&mut out, fields);
-    turn.send(&out);
+    turn.send(out);
 }
 
 fn report_compaction(turn: &mut Turn<'_>, id: u64) {
@@ -143,7 +143,7 @@ impl Watches {
                 let mut out = turn.header(revision);
                 numbers(&mut out, &[(WATCH_ID, NO_ID), (CREATED, 1), (CANCELED, 1)]);
                 Encoder(&mut out).text(CANCEL_REASON, reason);
-                return turn.send(&out);
+                return turn.send(out);
             }
         };
         respond(turn, revision, &[(WATCH_ID, id), (CREATED, 1)]);

@@ -11,7 +11,9 @@ use etcdapi::{
 };
 use keyspace::{Keys, LEASE_CELLS, Lease, position_of};
 use kv::{KvMachine, Mutant};
+use protobuf::Message;
 
+use super::WORK_MAX;
 use crate::encode::{begin, nested, numbers};
 use crate::error::Error;
 use crate::request::Fields;
@@ -81,22 +83,32 @@ pub(crate) fn revoke(
     Ok(())
 }
 
+/// How many leases one command renews. A user with fewer rights has the keys of each one checked.
+pub(crate) fn renewals_max(caller: &Caller) -> usize {
+    if rights::to_put(caller, Keys::ALL).is_ok() { 256 } else { WORK_MAX / KEYS_MAX }
+}
+
+/// The command has a field with each ID, and the reply one with each response.
 pub(crate) fn renew(
     machine: &mut KvMachine,
     caller: &Caller,
-    request: &Fields<'_>,
+    command: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let id = request.bits(lease_keep_alive_request::ID);
-    numbers(out, &[(lease_keep_alive_response::ID, id)]);
-    if let Some(lease) = machine.keyspace().lease(id) {
+    use lease_keep_alive_response::{ID, TTL};
+    let ids = Message(command).take(renewals_max(caller)).map(|field| field.bits);
+    for id in ids.clone() {
+        let Some(lease) = machine.keyspace().lease(id) else { continue };
         let (work, verdict) = check_keys(machine, caller, lease, rights::to_put);
-        machine.spend_on_keys(work);
+        machine.spend_on_keys(4 + work);
         verdict?;
-        if !machine.has_bug(Mutant::RenewalsAreLost) {
-            machine.put_lease(id, lease.ttl);
+    }
+    for id in ids {
+        let ttl = machine.keyspace().lease(id).map(|lease| lease.ttl);
+        if let Some(ttl) = ttl.filter(|_| !machine.has_bug(Mutant::RenewalsAreLost)) {
+            machine.put_lease(id, ttl);
         }
-        numbers(out, &[(lease_keep_alive_response::TTL, lease.ttl)]);
+        nested(out, lease_keep_alive_request::ID, &[(ID, id), (TTL, ttl.unwrap_or(0))]);
     }
     Ok(())
 }
@@ -130,7 +142,7 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn list(machine: &KvMachine, out: &mut Vec<u8>) -> Result<(), Error> {
-    Error::ResponseTooLarge.unless(machine.keyspace().lease_count() <= super::WORK_MAX)?;
+    Error::ResponseTooLarge.unless(machine.keyspace().lease_count() <= WORK_MAX)?;
     for id in machine.keyspace().lease_ids() {
         nested(out, lease_leases_response::LEASES, &[(lease_status::ID, id)]);
     }

@@ -96,7 +96,7 @@ fn run(machine: &mut KvMachine, command: &[u8], out: &mut Vec<u8>) -> Result<(),
         Method::Compact => compact(machine, &Fields::of(request)),
         Method::LeaseGrant => lease::grant(machine, &Fields::of(request), out),
         Method::LeaseRevoke => lease::revoke(machine, caller, &Fields::of(request)),
-        Method::LeaseKeepAlive => lease::renew(machine, caller, &Fields::of(request), out),
+        Method::LeaseKeepAlive => lease::renew(machine, caller, request, out),
         Method::Lock | Method::Campaign => queue::join(machine, caller, &Fields::of(request), out),
         _ => queue::change(machine, caller, method, &Fields::of(request)),
     }

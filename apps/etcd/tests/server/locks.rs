@@ -34,6 +34,15 @@ fn a_lease_lasts_while_it_is_renewed() {
 }
 
 #[test]
+fn renewals_share_entries_and_keep_their_order() {
+    let mut node = with_leases();
+    let (stream, before) = (node.open(LeaseKeepAlive, json!({"ID": 1})), node.replica.applied());
+    (2..=600).for_each(|id| node.send(stream, json!({"ID": id})));
+    node.gets(stream, (1..=600).map(|id| json!({"ID": id})).collect());
+    assert!((3..10).contains(&(node.replica.applied().0 - before.0)));
+}
+
+#[test]
 fn a_lock_goes_to_the_oldest_client_that_is_left() {
     let mut node = with_leases();
     let [first, expiring, second, third] = [4, 3, 2, 1].map(|it| node.open(Lock, lock(it)));

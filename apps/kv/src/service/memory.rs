@@ -120,7 +120,8 @@ impl KvService {
         left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES)
     }
 
-    fn is_short_of_memory(&self) -> bool {
+    /// Whether long commands and replies must take turns.
+    pub fn is_short_of_memory(&self) -> bool {
         let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
