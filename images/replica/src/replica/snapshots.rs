@@ -405,7 +405,9 @@ impl ReplicatedLog {
     /// being taken, because it would soon have to start again with that one.
     pub(super) fn fetch_snapshot(&mut self, id: FetchId, offset: u64, max_bytes: usize) {
         let is_too_early = offset == 0 && self.snapshots.is_taking();
-        if is_too_early || self.store.read_snapshot(id.0, offset, max_bytes).is_err() {
+        let mut fails = |offset| self.store.read_snapshot(id.0, offset, max_bytes).is_err();
+        // A newer snapshot may end before the offset. Its first part makes the transfer start again.
+        if is_too_early || fails(offset) && fails(0) {
             self.answer_fetch(id, &SnapshotMeta::default(), 0, 0, Bytes::new());
         }
     }
