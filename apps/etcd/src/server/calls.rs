@@ -11,7 +11,7 @@ use grpc::CallId;
 use kv::service::ClientId;
 
 use super::task::Task;
-use super::turn::{Basics, Wait};
+use super::turn::{Basics, STEP_BYTES, Wait};
 
 pub(super) struct Call {
     pub(super) basics: Basics,
@@ -25,6 +25,16 @@ pub(super) struct Call {
     /// See [`Task::lag`].
     pub(super) lag: Option<u64>,
     is_ready: bool,
+}
+
+impl Call {
+    /// The length of a long response that it has, or expects from the log.
+    pub(super) fn response_bytes(&self) -> usize {
+        match self.task {
+            Task::Write(_, bytes @ STEP_BYTES..) if self.basics.has_written => bytes,
+            _ => self.basics.outbox.0.capacity(),
+        }
+    }
 }
 
 #[derive(Default)]

@@ -29,7 +29,7 @@ pub(super) struct Client {
     /// Its calls with their numbers, ascending.
     pub(super) calls: VecDeque<(CallId, u64)>,
     call_bytes: usize,
-    pub(super) outbox_bytes: usize,
+    pub(super) response_bytes: usize,
     /// What the store has been told: the memory in transit, and that at rest.
     pub(super) charged: (usize, usize),
     pub(super) has_moved: bool,
@@ -48,7 +48,7 @@ impl Client {
             login,
             calls,
             call_bytes: 0,
-            outbox_bytes: 0,
+            response_bytes: 0,
             charged: (0, 0),
             has_moved: false,
             is_touched: false,
@@ -68,12 +68,12 @@ impl Client {
     pub(super) fn count(&mut self, call: &mut Call) {
         call.bytes = size_of::<Call>() + call.task.memory_bytes();
         self.call_bytes += call.bytes;
-        self.outbox_bytes += call.basics.outbox.0.capacity();
+        self.response_bytes += call.response_bytes();
     }
 
     pub(super) fn discount(&mut self, call: &Call) {
         self.call_bytes -= call.bytes;
-        self.outbox_bytes -= call.basics.outbox.0.capacity();
+        self.response_bytes -= call.response_bytes();
     }
 
     /// Handles what has happened on the connection. Returns whether that was anything.
@@ -157,8 +157,10 @@ impl Client {
         }
         let bytes = self.connection.memory_bytes();
         let resting = bytes.min(RESTING_BYTES + self.calls.len() * RESTING_CALL_BYTES);
-        let charged =
-            (bytes - resting + self.outbox_bytes, size_of::<Client>() + resting + self.call_bytes);
+        let charged = (
+            bytes - resting + self.response_bytes,
+            size_of::<Client>() + resting + self.call_bytes,
+        );
         let before = core::mem::replace(&mut self.charged, charged);
         if core::mem::take(&mut self.has_moved) || before != charged {
             kv.handle_kept(self.id, before.1, charged.1);

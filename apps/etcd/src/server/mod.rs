@@ -301,7 +301,7 @@ impl Server {
         let mut turn = Turn {
             call: &mut call.basics,
             client: id,
-            is_client_busy: client.outbox_bytes > 0,
+            is_client_busy: client.response_bytes > 0,
             connection,
             peer,
             kv,

@@ -83,7 +83,7 @@ impl Basics {
 pub(super) struct Turn<'a> {
     pub(super) call: &'a mut Basics,
     pub(super) client: ClientId,
-    /// Whether other calls of the client have something in their outboxes.
+    /// Whether other calls of the client have long responses.
     pub(super) is_client_busy: bool,
     pub(super) connection: &'a mut Connection,
     pub(super) peer: &'a Peer,
