@@ -322,6 +322,10 @@ impl Server {
             Err(Stop::Failed(error)) => Err(error.status()),
             Err(stop) => {
                 client.count(&mut call);
+                if client.response_bytes > 0 {
+                    // The next turn must know that this memory is taken.
+                    client.charge(kv, now);
+                }
                 // Its write may have made it miss a reason to end.
                 let is_hindered = had_written && self.hindrance(&call, kv).is_some();
                 self.suspend(call, is_hindered || matches!(stop, Stop::Again));
