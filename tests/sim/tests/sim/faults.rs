@@ -158,7 +158,7 @@ fn an_interrupted_transfer_starts_over_with_a_shorter_snapshot() {
     let take_snapshots = |world: &mut World| {
         for _ in 0..40 {
             world.run_for(Duration::from_millis(20));
-            world.ask(leader);
+            world.store(leader, "filler", vec![0; 30_000]);
         }
     };
     take_snapshots(&mut world);

@@ -106,8 +106,6 @@ found! {
         Bug::Kv(kv::Mutant::SlowWatchesSkip), Some(Profile::Etcd), "one misses";
     a_deletion_that_is_lost_at_the_compacted_revision:
         Bug::Kv(kv::Mutant::CompactionLosesDeletions), Some(Profile::Etcd), "misses the deletion";
-    a_watch_that_goes_back_after_a_snapshot:
-        Bug::Kv(kv::Mutant::SnapshotsRewindWatches), Some(Profile::Etcd), "goes back in time";
     a_transaction_that_reads_what_only_some_nodes_have:
         Bug::Kv(kv::Mutant::RangesReadLocalHistory), Some(Profile::Etcd), "state machine safety";
     an_election_that_renews_leases:
@@ -153,6 +151,16 @@ fn a_source_that_goes_on_without_asking_the_log() {
         plan.reactions =
             vec![Reaction { moment, chance_per_mille: 300, delay_max, act: Action::CutOff }];
         (plan.faults, plan.fault_interval) = (vec![(1, Fault::Heal)], Duration::from_secs(3));
+    });
+}
+
+/// A node must need a snapshot so soon that its history still has what the watchers have seen.
+#[test]
+fn a_watch_that_goes_back_after_a_snapshot() {
+    let bug = Bug::Kv(kv::Mutant::SnapshotsRewindWatches);
+    assert_found(Some(Profile::Etcd), bug, "goes back in time", |plan| {
+        (plan.nodes, plan.tuning.snapshot_entries) = (3, 10);
+        plan.faults = vec![(1, Fault::CutOff(Target::Follower)), (1, Fault::Heal)];
     });
 }
 
