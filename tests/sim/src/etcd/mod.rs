@@ -1,7 +1,7 @@
 //! Clients of etcd's API, and those who listen for changes on any protocol. They use the nodes' real ports.
 //!
-//! `callers` share the keys and the history of the [Redis clients](crate::clients), and hold leases. `watchers`
-//! and `listeners` follow the changes. All compare what they hear with the `oracle`.
+//! `callers` share the keys and the history of the [Redis clients](crate::clients), and hold leases.
+//! `watchers` and `listeners` follow the changes. All compare what they hear with the `oracle`.
 
 mod callers;
 mod jobs;

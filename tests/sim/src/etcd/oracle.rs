@@ -1,6 +1,6 @@
 //! What has really happened to the keys and the leases.
 //!
-//! A store of its own applies the committed log, without snapshots, clients or faults. After each entry, every
+//! A separate store applies the committed log, without snapshots, clients or faults. After each entry, every
 //! key is looked up and compared with what it was. So no event comes from the history that watches read.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Watchers. Across all their connections, they must get each event once and in order, or hear of a compaction.
+//! Watchers. Across connections, they must get each event once and in order, or hear of a compaction.
 
 use std::collections::VecDeque;
 
@@ -45,7 +45,9 @@ impl Watch {
     }
 
     fn request(&self) -> Draft {
-        use watch_create_request::*;
+        use watch_create_request::{
+            FILTERS, FRAGMENT, KEY, PREV_KV, PROGRESS_NOTIFY, RANGE_END, START_REVISION,
+        };
         let request = Draft::of(KEY, self.key)
             .bytes(RANGE_END, self.end)
             .number(START_REVISION, self.seen.map_or(0, |it| it + 1))
@@ -96,7 +98,7 @@ impl Watch {
 /// A client with several watches on one stream.
 pub(super) struct Watcher {
     is_slow: bool,
-    /// Whether it resumes after the header of a response, like Node's client, or after the last event, like Go's.
+    /// Whether it resumes after the header, like Node's client, or after the last event, like Go's.
     trusts_headers: bool,
     watches: [Watch; 3],
     link: Option<Link>,

@@ -10,7 +10,7 @@ use sim::world::World;
 #[test]
 fn watchers_miss_nothing_under_the_faults_of_other_profiles() {
     let mut profiles = Vec::from_iter(Profile::all().filter(|it| it.allows_etcd()));
-    // The rare ones come first: containers borrow memory of the store, and members come and go.
+    // The rare ones come first: containers, and members that come and go.
     profiles.reverse();
     simkit::seeds::sweep(0..2, &[Kind::Etcd(EtcdEvent::Events)], |seed| {
         let profile = profiles[seed as usize % profiles.len()];

@@ -146,7 +146,7 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
     assert!(elected > 0, "one of them was elected");
 }
 
-/// Regression test: the leader went on asking its disk for an offset beyond the end of its new snapshot (found
+/// Regression test: the leader kept asking its disk for an offset beyond the end of its new snapshot (found
 /// by the profile `etcd`, where compactions shrink the state).
 #[test]
 fn an_interrupted_transfer_starts_over_with_a_shorter_snapshot() {
