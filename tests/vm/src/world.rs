@@ -11,7 +11,7 @@ use crate::runner::LANES;
 
 /// The ports for tests, in blocks. They are below the ephemeral ports, and do not overlap with the defaults
 /// of `scripts/cluster`.
-const PORT_FIRST: u16 = 20_000;
+const PORT_FIRST: u16 = 17_000;
 const PORT_BLOCKS: u16 = 30;
 /// A block counts as free if the ports of so many nodes are.
 const PROBED_NODES: u16 = 6;
@@ -39,8 +39,8 @@ impl World {
         let blocks = (first..PORT_BLOCKS).chain(0..first);
         // A test in another lane may be about to use ports that are still free.
         let blocks = blocks.filter(|block| block % LANES == self.lane);
-        // Each block also has the ports 1,000, 2,000 and 3,000 above it.
-        let bases = blocks.map(|block| PORT_FIRST + block / 10 * 4_000 + block % 10 * 100);
+        // Each block also has the ports 1,000, 2,000, 3,000 and 4,000 above it.
+        let bases = blocks.map(|block| PORT_FIRST + block / 10 * 5_000 + block % 10 * 100);
         let mut candidates = bases.map(|base| Cluster::for_test(name.clone(), base, CLUSTERS));
         candidates.find(has_free_ports).context("no block of ports is free")
     }

@@ -25,7 +25,7 @@ fn text(path: &Path) -> String {
 }
 
 /// Adds the user `shop`, and returns its folder.
-fn add_shop(world: &World, cluster: &Cluster) -> Result<PathBuf> {
+pub fn add_shop(world: &World, cluster: &Cluster) -> Result<PathBuf> {
     let folder = world.folder.join("the shop's files");
     cluster.run(&["user", "add", "shop", "--keys", "shop:*", "--output", &text(&folder)])?;
     Ok(folder)

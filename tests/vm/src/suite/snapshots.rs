@@ -7,7 +7,7 @@ use harness::{Cluster, TIMEOUT, resp, wait};
 use super::World;
 
 /// Nodes take a snapshot after this number of entries …
-const EVERY: &str = "coterie.snapshot=200";
+pub const EVERY: &str = "coterie.snapshot=200";
 /// … and a client writes this many at a time, so that the log before the snapshot is discarded.
 const WRITES: usize = 900;
 

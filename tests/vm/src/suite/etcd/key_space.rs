@@ -1,0 +1,119 @@
+//! Clients of etcd's JSON gateway, of Redis and of HTTP share one key space, which survives a power failure.
+
+use std::io::{BufRead, BufReader};
+
+use anyhow::{Context, Result, ensure};
+use base64ct::{Base64, Encoding};
+use harness::http::Client;
+use harness::{Cluster, ELECTION_WITHIN, TIMEOUT, resp};
+use launcher::cluster::client::agent;
+use serde_json::{Value, json};
+
+use crate::leftovers;
+use crate::suite::{NODES, World};
+
+const SCRIPT: &str = "redis.call('SET', KEYS[1], ARGV[1]) \
+    return redis.call('HINCRBY', KEYS[2], 'runs', 1)";
+const LONG_LEASE: u64 = 1;
+const SHORT_LEASE: u64 = 2;
+/// The keys and values of all events. A deletion has no value.
+const CHANGES: [(&str, Option<&str>); 7] = [
+    ("k/a", Some("etcd")),
+    ("k/a", Some("redis")),
+    ("k/a", Some("http")),
+    ("k/a", Some("script")),
+    ("k/long", Some("leased")),
+    ("k/short", Some("leased")),
+    ("k/short", None),
+];
+
+fn encoded(text: &str) -> String {
+    Base64::encode_string(text.as_bytes())
+}
+
+fn call(cluster: &Cluster, node: u16, path: &str, request: &Value) -> Result<Value> {
+    let client = Client::new(cluster.etcd_port(node), TIMEOUT);
+    client.call("POST", &format!("/v3/{path}"), &request.to_string())
+}
+
+/// Returns the revision of the write.
+fn put(cluster: &Cluster, key: &str, value: &str, lease: u64) -> Result<Value> {
+    let request = json!({"key": encoded(key), "value": encoded(value), "lease": lease});
+    Ok(call(cluster, 1, "kv/put", &request)?["header"]["revision"].take())
+}
+
+fn run_script(cluster: &Cluster) -> Result<u64> {
+    let words = [SCRIPT, "2", "k/a", "hash", "script"];
+    Ok(redis::cmd("EVAL").arg(&words).query(&mut cluster.redis(2)?)?)
+}
+
+/// Watches the prefix `k/`.
+fn watch(cluster: &Cluster, node: u16, start: &Value) -> Result<impl BufRead> {
+    let range = json!({"key": encoded("k/"), "range_end": encoded("k0"), "start_revision": start});
+    let url = format!("http://127.0.0.1:{}/v3/watch", cluster.etcd_port(node));
+    let response =
+        agent(ELECTION_WITHIN).post(url).send(json!({"create_request": range}).to_string())?;
+    Ok(BufReader::new(response.into_body().into_reader()))
+}
+
+/// Reads the events of [`CHANGES`].
+fn read_changes(watch: impl BufRead) -> Result<Vec<Value>> {
+    let (mut lines, mut events) = (watch.lines(), Vec::new());
+    while events.len() < CHANGES.len() {
+        let response: Value = serde_json::from_str(&lines.next().context("the watch has ended")??)?;
+        println!("{response}");
+        events.extend(response["result"]["events"].as_array().into_iter().flatten().cloned());
+    }
+    let found = events.iter().map(|it| json!([it["kv"]["key"], it["kv"]["value"]]));
+    let wanted = CHANGES.map(|(key, value)| json!([encoded(key), value.map(encoded)]));
+    ensure!(found.eq(wanted), "the events are not {CHANGES:?}");
+    Ok(events)
+}
+
+/// All three protocols return this value, and its `mod_revision` is its `ETag`.
+fn expect_everywhere(cluster: &Cluster, node: u16, key: &str, value: &str) -> Result<()> {
+    cluster.expect(&[node], key, value)?;
+    let item = &call(cluster, node, "kv/range", &json!({"key": encoded(key)}))?["kvs"][0];
+    ensure!(item["value"] == encoded(value), "{key} is {item}");
+    let url = format!("http://127.0.0.1:{}/v1/kv/{key}", cluster.http_port(node));
+    let mut response = agent(TIMEOUT).get(url).call()?;
+    ensure!(response.body_mut().read_to_string()? == value, "HTTP has another value of {key}");
+    let tag = response.headers().get("etag").context("no ETag")?.to_str()?;
+    ensure!(item["mod_revision"] == tag.trim_matches('"'), "{item} has the ETag {tag}");
+    Ok(())
+}
+
+/// Each protocol and a script write a key while it is watched. Then all machines are killed.
+pub fn is_shared(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    cluster.write(1, "early", "before etcd's first request")?;
+    let first = put(&cluster, "k/a", "etcd", 0)?;
+    expect_everywhere(&cluster, 2, "early", "before etcd's first request")?;
+    expect_everywhere(&cluster, 2, "k/a", "etcd")?;
+    let live = watch(&cluster, 3, &first)?;
+    resp::set(&mut cluster.redis(2)?, "k/a", "redis")?;
+    cluster.http(3).request("PUT", "/v1/kv/k/a", "http")?.ok()?;
+    ensure!(run_script(&cluster)? == 1, "the script has not counted to 1");
+    for (key, lease, ttl_s) in [("k/long", LONG_LEASE, 600), ("k/short", SHORT_LEASE, 2)] {
+        call(&cluster, 2, "lease/grant", &json!({"ID": lease, "TTL": ttl_s}))?;
+        put(&cluster, key, "leased", lease)?;
+    }
+    let events = read_changes(live)?;
+
+    leftovers::kill_all(&Vec::from_iter(cluster.machines()?.into_iter().map(|(_, pid)| pid)))?;
+    cluster.control_each("start", &NODES)?;
+    for node in NODES {
+        cluster.write(node, "restarted", "yes")?;
+        expect_everywhere(&cluster, node, "k/a", "script")?;
+        expect_everywhere(&cluster, node, "k/long", "leased")?;
+        ensure!(read_changes(watch(&cluster, node, &first)?)? == events, "the history has changed");
+    }
+    let old = call(&cluster, 3, "kv/range", &json!({"key": encoded("k/a"), "revision": first}))?;
+    ensure!(old["kvs"][0] == events[0]["kv"], "the first revision is now {old}");
+    ensure!(run_script(&cluster)? == 2, "the hash is lost");
+    call(&cluster, 3, "lease/revoke", &json!({"ID": LONG_LEASE}))?;
+    for key in ["k/long", "k/short"] {
+        ensure!(resp::get(&mut cluster.redis(1)?, key)?.is_none(), "{key} has outlived its lease");
+    }
+    Ok(())
+}
