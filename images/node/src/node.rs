@@ -351,6 +351,9 @@ impl Node {
     pub fn handle_deadline(&mut self, now: Instant) {
         self.note_time(now);
         self.pending = Pending::Anything;
+        // Work that has paused for heartbeats is due at once, and goes on here.
+        self.state.machine_mut().handle_pause();
+        self.clients.resume_etcd();
         self.replica.handle_timeout(now);
         self.traffic.handle_timeout(now);
         self.services.handle_timeout(now);

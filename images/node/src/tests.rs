@@ -6,6 +6,7 @@ mod failover;
 mod group;
 mod mesh;
 mod mesh_names;
+mod pacing;
 mod security;
 mod trace;
 pub(crate) mod world;

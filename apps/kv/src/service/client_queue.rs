@@ -189,6 +189,7 @@ impl KvService {
     pub(super) fn serve_clients(&mut self) {
         let mut budget = limits::KV_KEYS_LISTED_MAX;
         while budget > 0
+            && !self.is_paused
             && let Some(client) = self.listed.pop_front()
         {
             let Some(known) = self.clients.get_mut(&client) else {
@@ -241,6 +242,7 @@ impl KvService {
                 }
                 Answerable::Read(read) => {
                     *budget = budget.saturating_sub(self.machine.cost_of(&read));
+                    self.is_paused = *budget == 0 && matches!(read, Read::Collection(_));
                     let answer =
                         self.machine.read_as(known.login, &read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(&read, &answer);

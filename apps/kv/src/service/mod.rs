@@ -180,6 +180,8 @@ pub struct KvService {
     /// Clients that may have a reply to send or a command to start. Invariant: each client is contained at
     /// most once, and its `is_listed` is set.
     listed: VecDeque<ClientId>,
+    /// Whether they wait for the next timeout, because reading collections has taken long.
+    is_paused: bool,
     /// Clients whose next write waits for room. Invariant: each client is contained at most once, and its
     /// `is_starved` is set. Some may be gone or no longer waiting.
     starved: VecDeque<ClientId>,
@@ -237,6 +239,7 @@ impl KvService {
             clients: IdMap::default(),
             connections: 0,
             listed: VecDeque::new(),
+            is_paused: false,
             starved: VecDeque::new(),
             has_reads_before_writes: false,
             deadlines: Index::new(),
@@ -344,6 +347,7 @@ impl KvService {
     /// Handles deadlines that have passed. Call this at the time that [`poll_timeout`](Self::poll_timeout)
     /// returns. Additional calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant) {
+        self.is_paused = false;
         self.coordinator.handle_timeout(now);
         if self.listeners_deadline().is_some_and(|at| at <= now) {
             self.end_listeners();

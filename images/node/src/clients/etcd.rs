@@ -22,6 +22,8 @@ pub(super) struct Etcd {
     pub(super) server: Server,
     /// The clients whose sockets have news.
     pub(super) touched: Vec<ClientId>,
+    /// Whether calls have used up the time of this iteration.
+    is_paused: bool,
 }
 
 struct Surroundings<'a> {
@@ -84,7 +86,11 @@ impl Clients {
     ) {
         let peer = peer_of(self.transport(socket));
         let new = || {
-            Box::new(Etcd { server: Server::new(NamedCommand::header(ETCD)), touched: Vec::new() })
+            Box::new(Etcd {
+                server: Server::new(NamedCommand::header(ETCD)),
+                touched: Vec::new(),
+                is_paused: false,
+            })
         };
         self.etcd.get_or_insert_with(new).server.open(id, peer, kv, now);
     }
@@ -92,6 +98,11 @@ impl Clients {
     #[inline]
     pub(crate) fn etcd_server(&mut self) -> Option<&mut Server> {
         self.etcd.as_mut().map(|etcd| &mut etcd.server)
+    }
+
+    #[inline]
+    pub(crate) fn resume_etcd(&mut self) {
+        self.etcd.iter_mut().for_each(|etcd| etcd.is_paused = false);
     }
 
     /// Follows [`Clients::work`]. Returns whether the store may have something to do.
@@ -103,7 +114,9 @@ impl Clients {
         refusals: &mut Vec<Refusal>,
         now: Instant,
     ) -> bool {
-        let Some(Etcd { server, touched }) = self.etcd.as_deref_mut() else { return false };
+        let Some(Etcd { server, touched, is_paused }) = self.etcd.as_deref_mut() else {
+            return false;
+        };
         let (gate, exposure) = (&self.pages.gate, &mut self.exposure);
         let host = &mut Surroundings { cluster, raft, gate, exposure, refusals, now };
         let mut exchange =
@@ -115,7 +128,8 @@ impl Clients {
                 });
             };
         touched.drain(..).for_each(|client| exchange(server, client, (kv, host)));
-        let has_worked = server.work(kv, host, now);
+        let has_worked = !*is_paused && server.work(kv, host, now);
+        *is_paused |= has_worked && server.poll_timeout().is_some_and(|at| at <= now);
         while let Some(client) = server.poll_touched() {
             exchange(server, client, (kv, host));
         }

@@ -64,7 +64,6 @@ impl Node {
 
     /// Does a bounded amount of work on the state.
     pub(super) fn advance_state(&mut self, now: Instant) {
-        self.state.machine_mut().handle_pause();
         let can_reclaim = self.state.reclaim();
         // The memory of the previous state is freed first.
         if !can_reclaim

@@ -223,10 +223,10 @@ mod tests {
 
     #[test]
     fn what_is_not_in_the_table_may_not_be_named() {
-        let root = format!("{ROOT}tokio = \"1\" # no\n");
-        let kv = "[package]\nname = \"kv\"\n[dependencies]\ntokio.workspace = true\n";
+        let root = format!("{ROOT}rayon = \"1\" # no\n");
+        let kv = "[package]\nname = \"kv\"\n[dependencies]\nrayon.workspace = true\n";
         let found = check(&[("Cargo.toml", &root), NET, ("apps/kv/Cargo.toml", kv)]);
-        assert_one(&found, "apps/kv/Cargo.toml:4", "nobody may name 'tokio'");
+        assert_one(&found, "apps/kv/Cargo.toml:4", "nobody may name 'rayon'");
     }
 
     #[test]

@@ -20,6 +20,12 @@ pub fn program(world: &mut World, name: &str) -> Result<()> {
     run(world, &cluster, Command::new(RUN).args(["store", name]))
 }
 
+/// The most costly requests, on nodes with so many MiB.
+pub fn overload(world: &mut World, memory: &str) -> Result<()> {
+    let cluster = world.boot(&["--memory", memory])?;
+    run(world, &cluster, Command::new(RUN).args(["store", "overload"]))
+}
+
 /// Traefik with this back end, on a node that catches up by snapshot.
 pub fn traefik(world: &mut World, back_end: &str) -> Result<()> {
     let cluster = world.boot(&["--append", EVERY])?;
