@@ -233,14 +233,15 @@ pub(super) fn http_outcome(
     let (key, Page { status, version, body }) = (&question.name(), page);
     Some(match (question.operation, status) {
         (_, 503 | 504) => return None,
+        // A new cluster has yet to agree on its version.
+        (_, 400) if body.contains("upgrade all") => return None,
         (Operation::Get, 404) => Outcome::Value(None),
         (Operation::Get, 200) => {
             let is_right = oracle
                 .pair_at(key, *version)
                 .is_some_and(|it| (it.modified, &it.value) == (*version, body));
-            // There are no versions until the cluster has agreed on its settings.
             assert!(
-                is_right || *version == 0,
+                is_right || *version <= oracle.unversioned,
                 "revisions: {key} was not set to {body} at {version}"
             );
             Outcome::Value(body.parse().ok())
