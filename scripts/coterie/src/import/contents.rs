@@ -2,7 +2,7 @@
 //!
 //! It is read once and kept in memory, because etcd may compact the revision before a long copy ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES};
@@ -16,9 +16,15 @@ const BATCH_KEYS_MAX: usize = 128;
 /// Other clients of the cluster wait behind a batch.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// The memory that a key takes in a node: a header, the key and the value, in cells that each have a link.
+/// The most keys that a node attaches to a lease.
+pub(super) const LEASE_KEYS_MAX: usize = 10_000;
+/// The memory that a lease takes in a node.
+pub(super) const LEASE_COST: u64 = 128;
+
+/// The memory that a key takes in a node: a header, the key and the value, in cells that each have a link,
+/// and a cell in the ordered index.
 pub(super) fn cost(item: &Item) -> u64 {
-    (80 + item.key.len() + item.value_bytes()).div_ceil(60) as u64 * 64
+    ((40 + item.key.len() + item.value_bytes()).div_ceil(60) as u64 + 1) * 64
 }
 
 #[derive(Default)]
@@ -77,13 +83,16 @@ impl Contents {
 
     /// Reads the leases, which have no revisions, and drops the keys of those that have ended since.
     pub(super) fn read_leases(&mut self, source: &dyn Gateway, report: &mut Report) -> Result<()> {
-        let mut ids = BTreeSet::from_iter(self.items.iter().map(|it| it.lease));
-        if self.prefix.is_empty() {
-            ids.extend(source.leases()?);
+        let listed = if self.prefix.is_empty() { source.leases()? } else { Vec::new() };
+        let mut counts = BTreeMap::from_iter(listed.into_iter().map(|id| (id, 0)));
+        for item in self.items.iter().filter(|it| it.lease != 0) {
+            *counts.entry(item.lease).or_default() += 1;
         }
-        ids.remove(&0);
-        let mut meter = Meter::new("leases read", ids.len());
-        for id in ids {
+        let mut meter = Meter::new("leases read", counts.len());
+        for (id, keys) in counts {
+            if keys > LEASE_KEYS_MAX {
+                report.note_lease(Problem::LargeLeases, id);
+            }
             self.leases.extend(source.granted_s(id)?.map(|seconds| (id, seconds)));
             meter.add(1);
         }
@@ -133,10 +142,13 @@ pub(super) fn batches<'a>(changes: &'a [Change<'a>]) -> impl Iterator<Item = &'a
     })
 }
 
-/// A transaction that does nothing if one of its keys has changed, so it can be repeated, and never undoes the
-/// write of another client.
+/// A transaction that does nothing if one of its keys has changed, so it can be repeated, and never undoes
+/// the write of another client.
 pub(super) fn transaction(batch: &[Change<'_>], operation: fn(&Item) -> Value) -> Value {
-    let guard = |(item, revision): &Change<'_>| json!({ "key": encode(&item.key), "target": "MOD", "mod_revision": revision.to_string() });
+    let guard = |(item, revision): &Change<'_>| {
+        let (key, revision) = (encode(&item.key), revision.to_string());
+        json!({ "key": key, "target": "MOD", "mod_revision": revision })
+    };
     let operations: Value = batch.iter().map(|(item, _)| operation(item)).collect();
     json!({ "compare": Value::from_iter(batch.iter().map(guard)), "success": operations })
 }

@@ -14,9 +14,12 @@ use super::target::Target;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 const RENEWALS_PER_REQUEST: usize = 100;
+/// A node commits the renewals of one connection one after the other.
+const CONNECTIONS: usize = 32;
 
 pub(super) struct Keeper<'a> {
     target: &'a Target,
+    connections: [Target; CONNECTIONS],
     /// By ID: the granted time, and the latest renewal.
     leases: Mutex<BTreeMap<i64, (Duration, Instant)>>,
 }
@@ -24,13 +27,14 @@ pub(super) struct Keeper<'a> {
 impl Keeper<'_> {
     /// Renews leases for as long as `work` runs.
     pub(super) fn during<T>(target: &Target, work: impl FnOnce(&Keeper<'_>) -> T) -> T {
-        let keeper = &Keeper { target, leases: Mutex::default() };
+        let connections = std::array::from_fn(|_| target.another());
+        let keeper = &Keeper { target, connections, leases: Mutex::default() };
         std::thread::scope(|scope| {
             let (_is_working, end) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while end.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout) {
                     // If that lets a lease lapse, the comparison at the end shows it.
-                    let _ = keeper.renew(|granted| granted / 4);
+                    let _ = keeper.renew(|granted| granted / 3);
                 }
             });
             work(keeper)
@@ -44,7 +48,7 @@ impl Keeper<'_> {
     /// Takes over a lease that an earlier import has left, and that may be about to end.
     pub(super) fn adopt(&self, id: i64, granted_s: i64) -> Result<()> {
         self.add(id, granted_s);
-        self.send(&[id])
+        send(self.target, &[id])
     }
 
     fn add(&self, id: i64, granted_s: i64) {
@@ -70,12 +74,20 @@ impl Keeper<'_> {
             }
         }
         due.sort_unstable();
-        let due: Vec<_> = due.into_iter().map(|(_, id)| id).collect();
-        due.chunks(RENEWALS_PER_REQUEST).try_for_each(|ids| self.send(ids))
+        std::thread::scope(|scope| {
+            let mut threads = Vec::new();
+            for (first, connection) in self.connections.iter().enumerate().take(due.len()) {
+                let ids: Vec<_> = due[first..].iter().step_by(CONNECTIONS).map(|it| it.1).collect();
+                threads.push(scope.spawn(move || send(connection, &ids)));
+            }
+            threads.into_iter().try_for_each(|it| it.join().expect("renewing does not panic"))
+        })
     }
+}
 
-    fn send(&self, ids: &[i64]) -> Result<()> {
+fn send(target: &Target, ids: &[i64]) -> Result<()> {
+    ids.chunks(RENEWALS_PER_REQUEST).try_for_each(|ids| {
         let stream: String = ids.iter().map(|id| format!("{{\"ID\":\"{id}\"}}\n")).collect();
-        self.target.post("lease/keepalive", &stream).map(drop)
-    }
+        target.post("lease/keepalive", &stream).map(drop)
+    })
 }

@@ -17,13 +17,15 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use launcher::cluster::enter;
 use launcher::cluster::state::Folder;
 use launcher::interrupt;
 
 use crate::command_line::Output;
-use contents::{Change, Contents, Differences, batches, cost, delete, put, transaction};
+use contents::{
+    Change, Contents, Differences, LEASE_COST, batches, cost, delete, put, transaction,
+};
 use gateway::{Gateway, Scan};
 use leases::Keeper;
 use report::{Meter, Outcome, Problem, Report};
@@ -93,7 +95,9 @@ impl<'a> Import<'a> {
             return Ok(Outcome::Checked);
         }
         let copied = self.write(&plan).and_then(|()| self.verify());
-        copied.context("the import is incomplete; the same command continues it")?;
+        copied.map_err(|it| {
+            anyhow!("{it:#}\nThe import is incomplete; the same command continues it.")
+        })?;
         (self.report.written, self.report.deleted) = (plan.changes.len(), plan.extra.len());
         if !self.report.problems.is_empty() {
             return Ok(Outcome::Differs);
@@ -106,9 +110,11 @@ impl<'a> Import<'a> {
 
     /// Finds what is to be written and deleted, and reports what is in the way.
     fn plan(&mut self) -> Result<Differences<'a>> {
+        let mut new_leases = self.contents.leases.len() as u64;
         // Leases come first, so that the keys which are found stay.
         for id in self.target.leases()? {
             let Some(&wanted_s) = self.contents.leases.get(&id) else { continue };
+            new_leases = new_leases.saturating_sub(1);
             let is_other = |seconds: i64| seconds.max(LEASE_MIN_S) != wanted_s.max(LEASE_MIN_S);
             if self.target.granted_s(id)?.is_some_and(is_other) {
                 self.report.note_lease(Problem::ExistingLeases, id);
@@ -123,7 +129,7 @@ impl<'a> Import<'a> {
         if !self.options.prune {
             (self.report.extra, plan.extra_bytes) = (std::mem::take(&mut plan.extra).len(), 0);
         }
-        let added: u64 = plan.changes.iter().map(|(item, _)| cost(item)).sum();
+        let added = plan.changes.iter().map(|it| cost(it.0)).sum::<u64>() + new_leases * LEASE_COST;
         self.report.needed_bytes = added.saturating_sub(plan.replaced_bytes + plan.extra_bytes);
         if self.options.dry_run {
             (self.report.written, self.report.deleted) = (plan.changes.len(), plan.extra.len());

@@ -51,6 +51,7 @@ pub(super) enum Outcome {
 pub(super) enum Problem {
     LongKeys,
     LargeValues,
+    LargeLeases,
     ExistingKeys,
     ExistingLeases,
     DifferentKeys,
@@ -65,6 +66,7 @@ impl Problem {
         match self {
             Self::LongKeys => "keys longer than 1 KiB (delete them, or use --prefix)",
             Self::LargeValues => "values larger than 1 MiB (delete them, or use --prefix)",
+            Self::LargeLeases => "leases with more than 10,000 keys (revoke them, or use --prefix)",
             Self::ExistingKeys => {
                 "keys with another value or lease here (--overwrite replaces them)"
             }

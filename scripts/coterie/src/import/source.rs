@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::gateway::{self, FAILED_PRECONDITION, Gateway, TIMEOUT, UNAUTHENTICATED};
 
-/// `--disable` keeps out the user's settings. The rest comes as input, since everybody can read a command line.
+/// `--disable` keeps out the user's settings. The rest comes as input, since command lines are public.
 const CURL_OPTIONS: &str = "--disable --silent --show-error --globoff --http1.1 --noproxy * \
     --write-out %{http_code} --config -";
 const PASSWORD_ADVICE: &str = "give the password with --password-file, or in ETCDCTL_PASSWORD";
@@ -169,6 +169,10 @@ impl Gateway for Source<'_> {
         };
         let is_first = !self.has_answered.replace(true);
         let answer = if is_first { with_new_token() } else { gateway::retry(attempt) };
-        answer.with_context(|| format!("etcd at {}", self.origin))
+        let may_need_tls = is_first && !self.origin.starts_with("https");
+        answer.map_err(|error| match gateway::code(&error) {
+            None if may_need_tls => error.context(format!("etcd at {} (without TLS)", self.origin)),
+            _ => error.context(format!("etcd at {}", self.origin)),
+        })
     }
 }

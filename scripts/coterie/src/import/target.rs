@@ -49,14 +49,19 @@ impl Target {
         Ok(Target { agent, http: running[0], addresses, current: 0.into() })
     }
 
+    /// The same cluster, with a connection of its own that stays open.
+    pub(super) fn another(&self) -> Target {
+        let (agent, addresses) = (client::agent(gateway::TIMEOUT), self.addresses.clone());
+        Target { agent, http: self.http, addresses, current: 0.into() }
+    }
+
     pub(super) fn memory(&self) -> Result<Memory> {
         let page = client::text(self.http, "/metrics")?;
         let sample = |name: &str| {
             let value = page.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
             value.and_then(|it| it.parse().ok()).with_context(|| format!("no metric {name}"))
         };
-        let max = sample("coterie_kv_memory_max_bytes")
-            .or_else(|_| sample("coterie_memory_budget_bytes{component=\"store\"}"))?;
+        let max = sample("coterie_kv_memory_max_bytes")?;
         Ok(Memory { used: sample("coterie_kv_memory_bytes")?, max })
     }
 

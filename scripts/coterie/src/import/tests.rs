@@ -66,6 +66,17 @@ fn keys_of_a_lease_that_has_ended_are_left_out() {
 }
 
 #[test]
+fn the_keys_of_a_lease_are_limited() {
+    for more in [0, 1, 100_000] {
+        let items = vec![Item { lease: 1, ..Item::default() }; contents::LEASE_KEYS_MAX + more];
+        let (mut contents, mut report) =
+            (Contents { items, ..Contents::default() }, Report::default());
+        contents.read_leases(&|_| Ok(json!({ "grantedTTL": "9" })), &mut report).unwrap();
+        assert_eq!(report.problems.contains_key(&Problem::LargeLeases), more > 0);
+    }
+}
+
+#[test]
 fn pages_shrink_and_must_advance() {
     let narrow = |request: Value| match request["limit"].as_u64() {
         Some(2..) => Err(Refusal(EXHAUSTED, String::new()).into()),

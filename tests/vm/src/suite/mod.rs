@@ -15,6 +15,8 @@ mod damage;
 mod disk;
 mod dns;
 mod endpoint;
+mod etcd;
+mod etcd_import;
 mod expiry;
 mod failures;
 mod floods;
@@ -150,6 +152,9 @@ pub const WITH_GENERATOR: [&str; 9] = [
 pub const ALL: &[Test] = &[
     default("refusals", 40, alone::refusals),
     full("moved", 40, alone::moved),
+    full("etcd-import", 240, etcd_import::import),
+    full("etcd-import-locked", 90, etcd_import::locked),
+    full("etcd-ports", 120, etcd_import::ports),
     default("instructions", 60, alone::instructions),
     full("firecracker", 90, hypervisors::like_firecracker),
     full("cloud-hypervisor", 90, hypervisors::like_cloud_hypervisor),
@@ -197,6 +202,18 @@ pub const ALL: &[Test] = &[
     full("hiredis", 120, libraries::hiredis),
     full("redis-rs", 60, libraries::redis_rs),
     full("redis-benchmark", 420, libraries::benchmark),
+    default("key-space", 60, etcd::key_space::is_shared),
+    full("etcd-differential", 1_800, |world| etcd::program(world, "differential")),
+    full("etcdctl", 300, |world| etcd::program(world, "etcdctl")),
+    full("etcdctl-locked", 180, etcd::locked),
+    full("etcd-libraries", 240, |world| etcd::program(world, "etcd_libraries")),
+    full("etcd-rust", 900, |world| etcd::program(world, "etcd_rust")),
+    full("redis-locks", 240, |world| etcd::program(world, "redis_libraries")),
+    full("kube-apiserver", 600, |world| etcd::program(world, "kubernetes")),
+    full("patroni", 600, |world| etcd::program(world, "postgres")),
+    full("coredns", 240, |world| etcd::program(world, "coredns")),
+    full("traefik-etcd", 300, |world| etcd::traefik(world, "etcd")),
+    full("traefik-redis", 300, |world| etcd::traefik(world, "redis")),
     default("trace-error", 60, tracing::error),
     full("otel-sdk", 240, tracing::sdk),
     full("otel-express", 240, otlp::express),
