@@ -7,7 +7,7 @@ use launcher::{clock, interrupt, script};
 use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
-    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, hosts,
+    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, etcd, hosts,
     instructions, machines, mesh, migrate, overload, package, raft, sched, security, sim, sizes,
     soak, speed, tracing, upgrade, wasm,
 };
@@ -47,6 +47,7 @@ impl Benchmark {
             "cluster" => (Clusters, cluster::measure),
             "clients" => (Clusters, clients::measure),
             "raft" => (Clusters, raft::measure),
+            "etcd" => (Clusters, etcd::measure),
             "bft" => (Clusters, bft::measure),
             "sizes" => (Clusters, sizes::measure),
             "upgrade" => (Clusters, upgrade::measure),
@@ -109,7 +110,7 @@ impl Benchmark {
 }
 
 fn check_options(name: &str, args: &Arguments) -> Result<()> {
-    let with_image = ["compare", "console", "containers", "migrate", "overload"];
+    let with_image = ["compare", "console", "containers", "etcd", "migrate", "overload"];
     for (option, is_given, applies) in [
         ("image", args.image.is_some(), with_image.contains(&name)),
         ("data", args.data.is_some(), name == "sched"),

@@ -26,6 +26,12 @@ pub(super) const OTHER: &str = "bench-other";
 /// The same for a third.
 pub(super) const THIRD: &str = "bench-third";
 
+/// Linux without the protections that a node lacks too, and with the cheapest clock and page tables. A panic
+/// ends the machine.
+pub(super) const LINUX_PARAMETERS: &str = "console=ttyS0 quiet panic=-1 oops=panic sysctl.vm.panic_on_oom=1 \
+    mitigations=off nokaslr no5lvl init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off audit=0 \
+    apparmor=0 tsc=reliable no_timer_check cryptomgr.notests ipv6.disable=1";
+
 /// A cluster whose machines this process starts and kills itself, so that the time for starting
 /// `scripts/cluster` is in no figure. That needs the cluster's folder as working directory.
 pub struct Testbed {

@@ -12,6 +12,7 @@ mod console;
 mod containers;
 mod core;
 mod crowd;
+mod etcd;
 mod figures;
 mod hosts;
 mod instructions;

@@ -7,6 +7,7 @@
 pub mod backend;
 pub mod cluster;
 pub mod encrypted;
+pub mod etcd;
 pub mod http;
 pub mod program;
 pub mod resp;

@@ -18,14 +18,9 @@ use serde_json::json;
 use super::grpc;
 use crate::checkout;
 use crate::figures::Figures;
-use crate::machines::{self, Testbed};
+use crate::machines::{self, LINUX_PARAMETERS, Testbed};
 
 pub(super) const SERVICE: &str = "orders";
-/// Linux without the protections that a node lacks too, and with the cheapest clock and page tables. A panic
-/// ends the machine.
-const LINUX_PARAMETERS: &str = "console=ttyS0 quiet panic=-1 oops=panic sysctl.vm.panic_on_oom=1 \
-    mitigations=off nokaslr no5lvl init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off audit=0 \
-    apparmor=0 tsc=reliable no_timer_check cryptomgr.notests ipv6.disable=1";
 
 /// A guest with a proxy.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,195 @@
+//! `scripts/bench etcd`: one gRPC client against three nodes and against three Linux guests with etcd. They
+//! take turns, because the speed of a shared host changes from minute to minute.
+
+mod stores;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use harness::etcd::{self, Client, Request};
+use harness::{TIMEOUT, threads, wait};
+use launcher::{clock, interrupt};
+use nix::sys::signal::{Signal, kill};
+
+use crate::figures::{Figures, median, percentile};
+use crate::{Arguments, checkout, machines};
+use stores::{LINUX_MEMORY_MIB, Store, guest_file};
+
+const CONNECTIONS: usize = 4;
+const CALLS_PER_CONNECTION: usize = 64;
+const KEYS: usize = 1_000;
+/// The size in etcd's own benchmarks, like the 8 bytes of a key.
+const VALUE: [u8; 256] = [b'v'; 256];
+/// A put that etcd has forwarded to a dead leader only fails after seven seconds. So that the gap is that of
+/// the servers, the client sends another one after this time …
+const RESEND_AFTER: Duration = Duration::from_millis(20);
+/// … and keeps this many.
+const PROBES_MAX: usize = 32;
+const GAP_MAX: Duration = Duration::from_secs(60);
+
+struct Plan {
+    turns: usize,
+    turn: Duration,
+    failovers: usize,
+    /// The pause before a turn, in which the other cluster finishes its work.
+    rest: Duration,
+}
+
+const FULL: Plan =
+    Plan { turns: 7, turn: Duration::from_secs(5), failovers: 11, rest: Duration::from_secs(2) };
+const QUICK: Plan =
+    Plan { turns: 1, turn: Duration::from_secs(2), failovers: 1, rest: Duration::from_secs(1) };
+
+/// All figures of `scripts/bench etcd`.
+pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
+    let (plan, image) = (&args.choose(QUICK, FULL), args.image()?);
+    checkout::script("scripts/peers/etcd", &[])?;
+    machines::remove_all()?;
+    let stores = &[Store::coterie(&image)?, Store::etcd(&image)?];
+    describe(figures, plan, &stores[0])?;
+    // These come first, while etcd has little to replay at a restart.
+    for (name, signal, target) in
+        [("gap_killed", Signal::SIGKILL, 15.0), ("gap_frozen", Signal::SIGSTOP, 3.0)]
+    {
+        let gaps = in_turns(stores, plan.failovers, plan.rest, |it| failover_ms(it, signal))?;
+        let [own, other] = add(figures, name, ["ms", "ms"], &gaps);
+        figures.add(&format!("{name}_times_shorter"), other / own, "x").at_least(target);
+    }
+    figures.condition("etcd_clocks", stores[1].clocks()?);
+    let keys = || (0..KEYS).map(|number| format!("{number:08}").into_bytes());
+    let puts: Vec<_> = keys().map(|key| Request::put(&key, &VALUE)).collect();
+    let gets: Vec<_> = keys().map(|key| Request::get(&key)).collect();
+    for (name, requests, value, target) in
+        [("puts", puts, &[][..], 15.0), ("gets", gets, &VALUE, 10.0)]
+    {
+        let turn = |store: &Store| per_second(store, &requests, value, plan.turn);
+        // To warm up.
+        in_turns(stores, 1, Duration::ZERO, turn)?;
+        let rates = in_turns(stores, plan.turns, plan.rest, turn)?;
+        let [own, other] = add(figures, name, ["per_second", "1/s"], &rates);
+        figures.add(&format!("{name}_times_more"), own / other, "x").at_least(target);
+    }
+    Ok(())
+}
+
+fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
+    let version = std::fs::read_to_string(guest_file("version")?)?;
+    let (version, nodes) = (version.trim(), &own.cluster.description);
+    let Plan { turns, turn, failovers, .. } = plan;
+    figures.condition("accelerator", format!("{:?}", nodes.accel).to_lowercase());
+    figures.condition("coterie", format!("3 nodes with 1 processor and {} MiB", nodes.memory_mib));
+    let peer = format!(
+        "{version} with default settings (election timeout 1 s) on ext4; 3 guests with 1 processor \
+         and {LINUX_MEMORY_MIB} MiB, Debian's cloud kernel without mitigations"
+    );
+    figures.condition("etcd", peer);
+    let load = format!(
+        "{CONNECTIONS} connections to the leader with {CALLS_PER_CONNECTION} calls each, {KEYS} keys, \
+         values of {} bytes, flushed puts, linearizable gets; medians of {turns} turns of {turn:?}",
+        VALUE.len()
+    );
+    figures.condition("load", load);
+    let gaps = format!(
+        "puts at a follower, another after {RESEND_AFTER:?} without a reply; the leader's machine is \
+         killed (the switch sends a notice) or frozen (it does not); medians of {failovers}"
+    );
+    figures.condition("gaps", gaps);
+    Ok(())
+}
+
+/// The samples of both stores. Each goes first in every other round.
+fn in_turns(
+    stores: &[Store; 2],
+    rounds: usize,
+    rest: Duration,
+    sample: impl Fn(&Store) -> Result<f64>,
+) -> Result<[Vec<f64>; 2]> {
+    let mut samples = [Vec::new(), Vec::new()];
+    for index in (0..rounds).flat_map(|round| [round % 2, 1 - round % 2]) {
+        wait::sleep(rest)?;
+        samples[index].push(sample(&stores[index]).context(["Coterie", "etcd"][index])?);
+    }
+    Ok(samples)
+}
+
+/// Adds the medians with their ranges, and returns them.
+fn add(
+    figures: &mut Figures,
+    name: &str,
+    [suffix, unit]: [&'static str; 2],
+    samples: &[Vec<f64>; 2],
+) -> [f64; 2] {
+    for (store, samples) in ["coterie", "etcd"].iter().zip(samples) {
+        for (kind, percent) in [("p50", 50.0), ("min", 0.0), ("max", 100.0)] {
+            figures.add(
+                &format!("{name}_{store}_{kind}_{suffix}"),
+                percentile(samples, percent),
+                unit,
+            );
+        }
+    }
+    samples.each_ref().map(|it| median(it))
+}
+
+/// Sends each request at least once. All must succeed, and return this value.
+fn per_second(store: &Store, requests: &[Request], value: &[u8], span: Duration) -> Result<f64> {
+    let (leader, started) = (store.leader()?, clock::now());
+    let counts = threads::map(requests.chunks(KEYS / CONNECTIONS), |own| {
+        let (mut client, mut sent) = (store.connect(leader, TIMEOUT)?, 0);
+        loop {
+            let goes_on = sent < own.len() || started.elapsed() < span;
+            if !goes_on && client.pending() == 0 {
+                return Ok(sent);
+            }
+            while goes_on
+                && client.pending() < CALLS_PER_CONNECTION
+                && client.begin(&own[sent % own.len()])
+            {
+                sent += 1;
+            }
+            for reply in client.exchange()?.context("no response in time")? {
+                ensure!(etcd::value(&reply.message?) == value, "a response has a wrong value");
+            }
+        }
+    })?;
+    Ok(counts.iter().sum::<usize>() as f64 / started.elapsed().as_secs_f64())
+}
+
+/// The longest time between two acknowledged puts when the leader's machine gets a signal.
+fn failover_ms(store: &Store, signal: Signal) -> Result<f64> {
+    let leader = store.leader()?;
+    let (machine, client) =
+        (store.machine(leader)?, &mut store.connect(leader % 3 + 1, RESEND_AFTER)?);
+    let mut times = Vec::from_iter(write_for(client, Duration::from_secs(1))?.pop());
+    kill(machine, signal)?;
+    // The signal takes a moment, in which the old leader may still commit.
+    times.extend(write_for(client, Duration::from_millis(500))?);
+    store.restart(leader)?;
+    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+    Ok(longest.unwrap_or_default().as_secs_f64() * 1_000.0)
+}
+
+/// Writes until a put succeeds that was sent after `span`. Returns the times of all acknowledgements.
+fn write_for(client: &mut Client, span: Duration) -> Result<Vec<Instant>> {
+    let (put, started, mut times) = (Request::put(b"probe", &VALUE), clock::now(), Vec::new());
+    let mut send_at = started;
+    loop {
+        interrupt::check()?;
+        ensure!(started.elapsed() < GAP_MAX, "no put succeeds");
+        if clock::now() >= send_at {
+            if client.pending() >= PROBES_MAX {
+                client.cancel_oldest();
+            }
+            client.begin(&put);
+            send_at = clock::now() + RESEND_AFTER;
+        }
+        for reply in client.exchange()?.iter().flatten().filter(|it| it.message.is_ok()) {
+            times.push(clock::now());
+            if reply.sent_at >= started + span {
+                return Ok(times);
+            } else if client.pending() == 0 {
+                send_at = started;
+            }
+        }
+    }
+}
