@@ -3,12 +3,11 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use launcher::cluster::doctor;
 use launcher::cluster::state::Folder;
 
 use crate::command_line::completion::Shell;
 use crate::command_line::{Output, manual};
-use crate::print;
+use crate::{doctor, print};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

@@ -11,6 +11,7 @@ mod clusters;
 mod command_line;
 mod containers;
 mod contexts;
+mod doctor;
 mod import;
 mod installation;
 mod mesh;

@@ -79,6 +79,11 @@ pub fn on_this_cluster(words: &str) -> String {
     on_cluster(&folder.file_name().unwrap_or_default().to_string_lossy(), words)
 }
 
+/// A command that needs root.
+pub fn as_root(command: &str) -> String {
+    if nix::unistd::geteuid().is_root() { command.into() } else { format!("sudo {command}") }
+}
+
 /// Escapes what the shell would interpret. Messages have commands in quotes, so these are not used.
 pub fn escaped(path: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+:,@%=".contains(c);

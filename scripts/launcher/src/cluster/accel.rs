@@ -10,9 +10,9 @@ use super::state::Accel;
 use crate::clock;
 
 /// The program that runs the machines.
-pub(super) const QEMU: &str = "qemu-system-x86_64";
+pub const QEMU: &str = "qemu-system-x86_64";
 /// The device of KVM.
-pub(super) const KVM_DEVICE: &str = "/dev/kvm";
+pub const KVM_DEVICE: &str = "/dev/kvm";
 
 /// Exit status of the image when a setting is invalid (see `Exit` in `unikernel/platform`).
 const BAD_SETTING: i32 = 33;
@@ -20,11 +20,36 @@ const BOOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// KVM has at least this long, and three times as long as emulation takes at the same time.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
+/// Package managers, and how each installs QEMU.
+const INSTALLERS: [(&str, &str); 3] = [
+    ("/usr/bin/apt-get", "apt-get install qemu-system-x86"),
+    ("/usr/bin/dnf", "dnf install qemu-system-x86"),
+    ("/usr/bin/pacman", "pacman -S qemu-system-x86"),
+];
+
+/// The command that installs QEMU.
+pub fn install_qemu() -> String {
+    let found = INSTALLERS.iter().find(|(program, _)| Path::new(program).exists());
+    crate::script::as_root(found.unwrap_or(&INSTALLERS[0]).1)
+}
+
+/// Checks that QEMU is on the path, without the time that it takes to start it.
+///
+/// # Errors
+/// If it is not, with the command that installs it.
+pub(super) fn require_qemu() -> anyhow::Result<()> {
+    // Without the variable, the C library has a default.
+    let Some(path) = std::env::var_os("PATH") else { return Ok(()) };
+    let is_there = std::env::split_paths(&path).any(|folder| folder.join(QEMU).is_file());
+    anyhow::ensure!(is_there, "{QEMU} is not installed; install it with '{}'", install_qemu());
+    Ok(())
+}
+
 /// Checks that this user may use KVM.
 ///
 /// # Errors
 /// If its device cannot be opened.
-pub(super) fn open_kvm() -> std::io::Result<()> {
+pub fn open_kvm() -> std::io::Result<()> {
     fs::File::options().read(true).write(true).open(KVM_DEVICE).map(drop)
 }
 

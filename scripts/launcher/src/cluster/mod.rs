@@ -14,7 +14,6 @@ pub mod console;
 pub mod containers;
 mod copies;
 pub mod disks;
-pub mod doctor;
 pub mod down;
 pub mod etcd_ports;
 pub mod handover;
@@ -32,7 +31,7 @@ pub mod network;
 pub mod nodes;
 pub mod overview;
 pub mod paused;
-mod ports;
+pub mod ports;
 pub mod process;
 pub mod qmp;
 pub mod remote;
@@ -63,7 +62,7 @@ use state::{Description, Folder};
 
 /// Checks for QEMU, and builds or unpacks the image that `up` boots, unless the user provides one.
 fn build_image(options: &up::Options) -> anyhow::Result<()> {
-    doctor::require_qemu()?;
+    accel::require_qemu()?;
     if options.image.is_none() {
         image::prepare(options.is_adversary)?;
     }

@@ -43,7 +43,7 @@ pub(super) fn check(description: &Description, node: u16) -> anyhow::Result<()> 
 }
 
 /// Whether a port is free, or becomes free within this time.
-pub(super) fn is_free(port: u16, within: Duration) -> bool {
+pub fn is_free(port: u16, within: Duration) -> bool {
     let deadline = clock::now() + within;
     while TcpListener::bind(("127.0.0.1", port)).is_err() {
         if clock::now() >= deadline {
@@ -64,7 +64,7 @@ pub(super) fn choose(nodes: u16) -> anyhow::Result<u16> {
 }
 
 /// A port base that is free now, also if none of the usual ones is.
-pub(super) fn suggest(nodes: u16) -> Option<u16> {
+pub fn suggest(nodes: u16) -> Option<u16> {
     let is_usable = |base: &u16| are_free(*base, nodes, Duration::ZERO);
     choose_within(nodes, Duration::ZERO).ok().or_else(|| SPARE.step_by(STEP.into()).find(is_usable))
 }
@@ -78,7 +78,7 @@ fn are_free(base: u16, nodes: u16, within: Duration) -> bool {
 ///
 /// # Errors
 /// If no port base is free.
-pub(super) fn choose_within(nodes: u16, within: Duration) -> anyhow::Result<u16> {
+pub fn choose_within(nodes: u16, within: Duration) -> anyhow::Result<u16> {
     let reserved: Vec<_> = reserved()?.into_iter().map(|(_, base)| base).collect();
     let is_usable = |base: &u16| are_free(*base, nodes, within);
     let mut fallback = None;

@@ -212,7 +212,7 @@ pub(super) const HTTP_OFFSET: u16 = 1_000;
 const FORWARDED: [(u16, u16); 2] = [(0, node::RESP_PORT), (HTTP_OFFSET, node::HTTP_PORT)];
 
 /// The required ports of a node in a cluster with this port base.
-pub(super) fn required_forwards(base: u16, node: u16) -> impl Iterator<Item = Forward> {
+pub fn required_forwards(base: u16, node: u16) -> impl Iterator<Item = Forward> {
     let forward = move |(offset, node_port)| Forward { host_port: base + offset + node, node_port };
     FORWARDED.into_iter().map(forward)
 }

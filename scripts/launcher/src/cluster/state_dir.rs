@@ -58,7 +58,7 @@ fn earlier() -> Option<PathBuf> {
 ///
 /// # Errors
 /// If the user has no home directory.
-pub(super) fn kvm_failure() -> anyhow::Result<PathBuf> {
+pub fn kvm_failure() -> anyhow::Result<PathBuf> {
     let in_checkout = crate::image::root().map(|root| root.join("target/kvm-failure"));
     in_checkout.or_else(|_| Ok(state_home()?.join(".kvm-failure")))
 }

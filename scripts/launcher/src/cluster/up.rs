@@ -24,11 +24,11 @@ pub(super) use options::{
 /// The maximum number of nodes in a cluster.
 pub const NODES_MAX: u16 = 64;
 /// The number of nodes without `--nodes`.
-pub(super) const NODES_DEFAULT: u16 = 3;
+pub const NODES_DEFAULT: u16 = 3;
 /// The size of a disk without `--disk-size` and `--memory`.
 pub const DISK_MIB_DEFAULT: u32 = 256;
 /// The size of the smallest disk.
-pub(super) const DISK_MIB_MIN: u32 = limits::DISK_MIB_MIN;
+pub const DISK_MIB_MIN: u32 = limits::DISK_MIB_MIN;
 pub(super) const DISK_MIB_MAX: u32 = 65_536;
 /// The memory that a machine may have.
 pub(super) const MEMORY_MIB_MIN: u32 = 32;

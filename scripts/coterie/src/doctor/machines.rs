@@ -3,43 +3,18 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::Command;
 
+use launcher::cluster::accel::{self, KVM_DEVICE, QEMU, install_qemu};
+use launcher::cluster::state::Accel;
+use launcher::cluster::state_dir;
+use launcher::image;
 use nix::unistd::{Gid, Group};
 
 use super::{Finding, Status, as_root, user};
-use crate::cluster::accel::{self, KVM_DEVICE, QEMU};
-use crate::cluster::state::Accel;
-use crate::cluster::state_dir;
-use crate::image;
 
 /// The first version with `-netdev stream`, and the one that is tested.
 const VERSION_MIN: (u32, u32) = (7, 2);
-
-/// Package managers, and how each installs QEMU.
-const INSTALLERS: [(&str, &str); 3] = [
-    ("/usr/bin/apt-get", "apt-get install qemu-system-x86"),
-    ("/usr/bin/dnf", "dnf install qemu-system-x86"),
-    ("/usr/bin/pacman", "pacman -S qemu-system-x86"),
-];
-
-fn install_qemu() -> String {
-    let found = INSTALLERS.iter().find(|(program, _)| Path::new(program).exists());
-    as_root(found.unwrap_or(&INSTALLERS[0]).1)
-}
-
-/// Checks that QEMU is on the path, without the time that it takes to start it.
-///
-/// # Errors
-/// If it is not, with the command that installs it.
-pub(in crate::cluster) fn require_qemu() -> anyhow::Result<()> {
-    // Without the variable, the C library has a default.
-    let Some(path) = std::env::var_os("PATH") else { return Ok(()) };
-    let is_there = std::env::split_paths(&path).any(|folder| folder.join(QEMU).is_file());
-    anyhow::ensure!(is_there, "{QEMU} is not installed; install it with '{}'", install_qemu());
-    Ok(())
-}
 
 pub(super) fn qemu() -> Finding {
     let problem = match Command::new(QEMU).arg("--version").output() {
@@ -97,7 +72,7 @@ fn untested(reason: &str) -> Finding {
 fn test_boot() -> anyhow::Result<Finding> {
     // In a checkout, the image would take minutes to build.
     let image =
-        if image::embedded().is_some() { image::prepare(false) } else { image::path(false) }?;
+        if image::embedded_id().is_some() { image::prepare(false) } else { image::path(false) }?;
     anyhow::ensure!(image.exists(), "the image is not built yet");
     let failure = state_dir::kvm_failure()?;
     // It may not exist.

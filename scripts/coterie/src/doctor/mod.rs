@@ -6,13 +6,11 @@ mod resources;
 use std::io::Write;
 use std::process::ExitCode;
 
+use launcher::cluster::state::Folder;
+use launcher::script::{self, as_root};
 use nix::unistd::{Uid, User};
 use serde::Serialize;
 use serde_json::json;
-
-use super::state::Folder;
-use crate::script;
-pub(super) use machines::require_qemu;
 
 /// How serious a result is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -48,7 +46,7 @@ impl Finding {
 ///
 /// # Errors
 /// If the cluster's description is damaged, or the results cannot be printed.
-pub fn run(folder: &Folder, is_json: bool) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(folder: &Folder, is_json: bool) -> anyhow::Result<ExitCode> {
     let (qemu, permissions) = (machines::qemu(), resources::permissions(folder));
     let known = match folder.load() {
         Err(_) if permissions.status == Status::Error => None,
@@ -87,11 +85,6 @@ fn to_text(name: &str, finding: &Finding) -> String {
     let status = format!("{:?}", finding.status).to_lowercase();
     let fix = finding.fix.as_ref().map(|fix| format!("{:22}fix: {fix}\n", ""));
     format!("{status:9}{name:13}{}\n{}", finding.detail, fix.unwrap_or_default())
-}
-
-/// A command that needs root.
-fn as_root(command: &str) -> String {
-    if Uid::effective().is_root() { command.into() } else { format!("sudo {command}") }
 }
 
 /// The user's name, or else the number, as a word of a command line.

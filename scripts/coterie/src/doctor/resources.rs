@@ -4,16 +4,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use launcher::cluster::process::{self, Role};
+use launcher::cluster::state::{Description, Folder, required_forwards};
+use launcher::cluster::up::{DISK_MIB_DEFAULT, DISK_MIB_MIN, NODES_DEFAULT};
+use launcher::cluster::{disks, ports};
+use launcher::{program, script};
 use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, access};
 
 use super::{Finding, Status, as_root, user};
-use crate::cluster::process::{self, Role};
-use crate::cluster::state::{Description, Folder, required_forwards};
-use crate::cluster::up::{DISK_MIB_DEFAULT, DISK_MIB_MIN, NODES_DEFAULT};
-use crate::cluster::{disks, ports};
-use crate::{program, script};
 
 /// The folder itself if it exists, or the one in which it would be created.
 fn nearest(folder: &Path) -> &Path {
