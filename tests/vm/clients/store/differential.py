@@ -244,6 +244,7 @@ def main() -> None:
         except Mismatch as mismatch:
             print(f"mismatch with --seed {seed}, at request {tally.total() - before}:\n{mismatch}")
             mismatches += 1
+        print(f"{tally.total()} requests after the round with seed {seed}")
         seed += 1
     for outcome, count in sorted(tally.items()):
         print(f"{count:7} {outcome}")

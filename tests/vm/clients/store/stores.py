@@ -29,6 +29,8 @@ T = TypeVar("T")
 
 # Programs are stopped by the handlers of `atexit`, which a signal would skip.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+# In a background job SIGINT is ignored, which programs would inherit.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def temporary_folder() -> Path:

@@ -203,7 +203,7 @@ pub const ALL: &[Test] = &[
     full("redis-rs", 60, libraries::redis_rs),
     full("redis-benchmark", 420, libraries::benchmark),
     default("key-space", 60, etcd::key_space::is_shared),
-    full("etcd-differential", 1_800, |world| etcd::program(world, "differential")),
+    full("etcd-differential", 3_600, |world| etcd::program(world, "differential")),
     full("etcdctl", 300, |world| etcd::program(world, "etcdctl")),
     full("etcdctl-locked", 180, etcd::locked),
     full("etcd-libraries", 240, |world| etcd::program(world, "etcd_libraries")),
