@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use etcdapi::{METHODS, Method, key_value, put_request, range_request, range_response};
 use etcdapi::{response_header, status_response};
 use http1::{Fields, RequestHead};
-use http2::{Body, Connection, ErrorCode, Event, StreamId};
+use http2::{Body, Connection, Event, StreamId};
 use launcher::clock;
 use protobuf::{Encoder, Message};
 
@@ -103,13 +103,6 @@ impl Client {
         self.connection.send_end(stream, &Fields::default());
         self.calls.insert(stream, (clock::now(), Vec::new()));
         true
-    }
-
-    /// Gives up the oldest call.
-    pub fn cancel_oldest(&mut self) {
-        if let Some((stream, _)) = self.calls.pop_first() {
-            self.connection.reset(stream, ErrorCode::CANCEL);
-        }
     }
 
     fn flush(&mut self) -> Result<()> {

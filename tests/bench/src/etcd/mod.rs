@@ -23,8 +23,8 @@ const VALUE: [u8; 256] = [b'v'; 256];
 /// A put that etcd has forwarded to a dead leader only fails after seven seconds. So that the gap is that of
 /// the servers, the client sends another one after this time …
 const RESEND_AFTER: Duration = Duration::from_millis(20);
-/// … and keeps this many.
-const PROBES_MAX: usize = 32;
+/// … or after this fraction of the silence so far, because a crowd of puts would delay a slow server.
+const SILENCE_PER_RESEND: u32 = 20;
 const GAP_MAX: Duration = Duration::from_secs(60);
 
 struct Plan {
@@ -90,7 +90,7 @@ fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
     );
     figures.condition("load", load);
     let gaps = format!(
-        "puts at a follower, another after {RESEND_AFTER:?} without a reply; the leader's machine is \
+        "puts at a follower, another after {RESEND_AFTER:?} or 5 % of the gap; the leader's machine is \
          killed (the switch sends a notice) or frozen (it does not); medians of {failovers}"
     );
     figures.condition("gaps", gaps);
@@ -160,28 +160,26 @@ fn failover_ms(store: &Store, signal: Signal) -> Result<f64> {
     let leader = store.leader()?;
     let (machine, client) =
         (store.machine(leader)?, &mut store.connect(leader % 3 + 1, RESEND_AFTER)?);
-    let mut times = Vec::from_iter(write_for(client, Duration::from_secs(1))?.pop());
+    let mut times = Vec::from_iter(write_for(client, Duration::from_secs(1), TIMEOUT)?.pop());
     kill(machine, signal)?;
     // The signal takes a moment, in which the old leader may still commit.
-    times.extend(write_for(client, Duration::from_millis(500))?);
+    times.extend(write_for(client, Duration::from_millis(500), RESEND_AFTER)?);
     store.restart(leader)?;
     let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
     Ok(longest.unwrap_or_default().as_secs_f64() * 1_000.0)
 }
 
 /// Writes until a put succeeds that was sent after `span`. Returns the times of all acknowledgements.
-fn write_for(client: &mut Client, span: Duration) -> Result<Vec<Instant>> {
+fn write_for(client: &mut Client, span: Duration, patience: Duration) -> Result<Vec<Instant>> {
     let (put, started, mut times) = (Request::put(b"probe", &VALUE), clock::now(), Vec::new());
     let mut send_at = started;
     loop {
         interrupt::check()?;
         ensure!(started.elapsed() < GAP_MAX, "no put succeeds");
         if clock::now() >= send_at {
-            if client.pending() >= PROBES_MAX {
-                client.cancel_oldest();
-            }
             client.begin(&put);
-            send_at = clock::now() + RESEND_AFTER;
+            let silence = times.last().unwrap_or(&started).elapsed();
+            send_at = clock::now() + patience.max(silence / SILENCE_PER_RESEND);
         }
         for reply in client.exchange()?.iter().flatten().filter(|it| it.message.is_ok()) {
             times.push(clock::now());
