@@ -204,6 +204,8 @@ pub const ALL: &[Test] = &[
     full("redis-benchmark", 420, libraries::benchmark),
     default("key-space", 60, etcd::key_space::is_shared),
     full("etcd-differential", 3_600, |world| etcd::program(world, "differential")),
+    full("store-overload", 300, |world| etcd::overload(world, "64")),
+    full("store-overload-smallest", 300, |world| etcd::overload(world, "32")),
     full("etcdctl", 300, |world| etcd::program(world, "etcdctl")),
     full("etcdctl-locked", 180, etcd::locked),
     full("etcd-libraries", 240, |world| etcd::program(world, "etcd_libraries")),
