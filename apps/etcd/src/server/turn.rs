@@ -62,8 +62,8 @@ pub(super) struct Basics {
     /// Whether that is for a write, whose result the client must learn whatever happens.
     pub(super) has_written: bool,
     pub(super) is_parked: bool,
-    /// A long part of a response, and how much of it is sent. The connection gets it in pieces, because it would
-    /// make a copy, and another one as JSON.
+    /// A long part of a response, and how much of it is sent. The connection gets it in pieces, because it
+    /// would make a copy, and another one as JSON.
     pub(super) outbox: (Vec<u8>, usize),
 }
 
