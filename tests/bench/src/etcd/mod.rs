@@ -31,7 +31,7 @@ struct Plan {
     turns: usize,
     turn: Duration,
     failovers: usize,
-    /// The pause before a turn, in which the other cluster finishes its work.
+    /// The pause before a turn, in which the cluster finishes earlier work.
     rest: Duration,
 }
 
@@ -51,6 +51,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     for (name, signal, target) in
         [("gap_killed", Signal::SIGKILL, 15.0), ("gap_frozen", Signal::SIGSTOP, 3.0)]
     {
+        eprintln!("measuring {name}, in ms");
         let gaps = in_turns(stores, plan.failovers, plan.rest, |it| failover_ms(it, signal))?;
         let [own, other] = add(figures, name, ["ms", "ms"], &gaps);
         figures.add(&format!("{name}_times_shorter"), other / own, "x").at_least(target);
@@ -63,6 +64,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         [("puts", puts, &[][..], 15.0), ("gets", gets, &VALUE, 10.0)]
     {
         let turn = |store: &Store| per_second(store, &requests, value, plan.turn);
+        eprintln!("measuring {name} per second");
         // To warm up.
         in_turns(stores, 1, Duration::ZERO, turn)?;
         let rates = in_turns(stores, plan.turns, plan.rest, turn)?;
@@ -89,6 +91,7 @@ fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
         VALUE.len()
     );
     figures.condition("load", load);
+    figures.condition("turns", "the machines of the other cluster are paused");
     let gaps = format!(
         "puts at a follower, another after {RESEND_AFTER:?} or 5 % of the gap; the leader's machine is \
          killed (the switch sends a notice) or frozen (it does not); medians of {failovers}"
@@ -106,8 +109,14 @@ fn in_turns(
 ) -> Result<[Vec<f64>; 2]> {
     let mut samples = [Vec::new(), Vec::new()];
     for index in (0..rounds).flat_map(|round| [round % 2, 1 - round % 2]) {
+        // Under emulation, three idle members of etcd take most of a core.
+        stores[1 - index].set_running(false)?;
+        stores[index].set_running(true)?;
         wait::sleep(rest)?;
-        samples[index].push(sample(&stores[index]).context(["Coterie", "etcd"][index])?);
+        let name = ["Coterie", "etcd"][index];
+        let figure = sample(&stores[index]).context(name)?;
+        samples[index].push(figure);
+        eprintln!("{name}, turn {} of {rounds}: {figure:.0}", samples[index].len());
     }
     Ok(samples)
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::etcd::{Client, Request};
-use harness::{ELECTION_WITHIN, TIMEOUT, program, wait};
+use harness::{ELECTION_WITHIN, TIMEOUT, program, threads, wait};
 use launcher::cluster::disks::{self, Format};
 use launcher::cluster::process::{self, Role};
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::up::Options;
-use launcher::cluster::{etcd_ports, launch, machine, supervisor};
+use launcher::cluster::{etcd_ports, launch, machine, qmp, supervisor};
 use launcher::image;
 use nix::unistd::Pid;
 
@@ -107,6 +107,16 @@ impl Store {
     pub(super) fn machine(&self, node: u16) -> Result<Pid> {
         let mut running = process::running(&self.cluster.folder());
         running.remove(&Role::Node(node)).context("the machine has stopped")
+    }
+
+    /// Lets the machines and their clocks run, or stops them.
+    pub(super) fn set_running(&self, runs: bool) -> Result<()> {
+        Folder::of(&self.cluster.name)?.enter()?;
+        let command = if runs { "cont" } else { "stop" };
+        threads::map(self.cluster.nodes(), |node| {
+            qmp::execute(&machine::qmp_socket(node), command)
+        })?;
+        if runs { self.wait_until_ready(&mut []) } else { Ok(()) }
     }
 
     /// Ends a machine if it still exists, and starts it with its disk.
