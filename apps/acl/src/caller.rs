@@ -57,6 +57,20 @@ pub enum Denied {
     Clear,
 }
 
+/// What a connection tells about its client.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Transport {
+    /// Its address.
+    pub address: Option<IpAddr>,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// That of its certificate.
+    pub fingerprint: Option<crypto::Digest>,
+}
+
+/// Maximum number of refusals that wait to be recorded.
+pub const REFUSALS_MAX: usize = 64;
+
 /// A request that was refused. It has nothing that the client has chosen.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {

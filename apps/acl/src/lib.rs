@@ -17,7 +17,7 @@ mod rule;
 mod tests;
 mod user;
 
-pub use caller::{Caller, Denied, Grant, Login, Refusal};
+pub use caller::{Caller, Denied, Grant, Login, REFUSALS_MAX, Refusal, Transport};
 pub use permission::{Area, Categories, Permission};
 pub use policy::{POLICY_MAX_BYTES, Policy, PolicyError, USERS_MAX};
 pub use rights::{Access, Pattern, Rights, Selector};

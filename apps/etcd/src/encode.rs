@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use etcdapi::{event, key_value, watch_response};
 use keyspace::{CellId, Change, Metadata};
 use kv::KvMachine;
-use protobuf::{DELIMITED, Encoder, short_tag};
+use protobuf::{DELIMITED, Encoder, Schema, short_tag};
 
 /// The field that has the header of every response.
 pub(crate) const HEADER: u8 = etcdapi::range_response::HEADER;
@@ -44,6 +44,13 @@ fn number_bytes(number: u64) -> usize {
 
 fn delimited_bytes(length: usize) -> usize {
     number_bytes(length as u64) + length
+}
+
+/// The length of `"name":"content",` for all fields that have content. Braces take as much as quotes.
+#[inline(never)]
+fn json_bytes(schema: &'static Schema, contents: &[(u8, usize)]) -> usize {
+    let name_bytes = |field: u8| schema.field(field.into()).map_or(0, |it| it.name.len());
+    contents.iter().filter(|it| it.1 > 0).map(|(field, bytes)| name_bytes(*field) + bytes + 6).sum()
 }
 
 /// A `KeyValue`.
@@ -87,6 +94,20 @@ impl Pair {
         numbers + delimited_bytes(self.key_bytes) + delimited_bytes(self.value_bytes)
     }
 
+    /// Without the braces.
+    fn json_bytes(&self) -> usize {
+        let digits = |it: i64| {
+            it.unsigned_abs()
+                .checked_ilog10()
+                .map_or(0, |log| log as usize + 1 + usize::from(it < 0))
+        };
+        let numbers = self.numbers().map(|(field, it)| (field, digits(it.cast_signed())));
+        let texts = [(key_value::KEY, self.key_bytes), (key_value::VALUE, self.value_bytes)];
+        let texts = texts.map(|(field, bytes)| (field, bytes.div_ceil(3) * 4));
+        json_bytes(&key_value::SCHEMA, &numbers) + json_bytes(&key_value::SCHEMA, &texts)
+            - ",".len()
+    }
+
     /// What [`Pair::write`] appends.
     pub(crate) fn bytes(&self) -> usize {
         delimited_bytes(self.content_bytes())
@@ -125,6 +146,16 @@ impl Event {
 
     fn content_bytes(&self) -> usize {
         number_bytes(self.kind) + self.pair.bytes() + self.previous.map_or(0, |it| it.bytes())
+    }
+
+    /// Its length in a list of the gateway, with a comma.
+    pub(crate) fn json_bytes(&self) -> usize {
+        let contents = [
+            (event::TYPE, if self.kind == DELETE { "DELETE".len() } else { 0 }),
+            (event::KV, self.pair.json_bytes()),
+            (event::PREV_KV, self.previous.map_or(0, |it| it.json_bytes())),
+        ];
+        json_bytes(&event::SCHEMA, &contents) + "{}".len()
     }
 
     /// What [`Event::write`] appends.

@@ -19,8 +19,8 @@ mod rights;
 mod server;
 mod store;
 
-pub use server::{Counts, Facts, Host, Member, Peer, Server};
-pub use store::execute;
+pub use server::{Counts, Facts, Host, Member, Server};
+pub use store::{execute, frees_memory};
 
 /// The version of the cluster from which the log may have commands of this crate.
 pub const VERSION: u32 = kv::machine::TYPES_VERSION;

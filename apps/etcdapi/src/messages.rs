@@ -99,6 +99,8 @@ protobuf::messages! {
     compaction_request {
         REVISION = 1 "revision" ONE Int64,
         PHYSICAL = 2 "physical" ONE Bool,
+        // Not in etcd: the revision may be in the future.
+        SKIP = 13 "coterie_skip" ONE Bool,
     }
     compaction_response {
         HEADER = 1 "header" ONE Nested[response_header],

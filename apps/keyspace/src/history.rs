@@ -202,7 +202,8 @@ impl Keyspace {
 
     /// Drops what is only needed for revisions before this one.
     pub fn compact(&mut self, revision: u64) {
-        self.history.revisions.compacted = revision;
+        let Revisions { current, compacted, .. } = &mut self.history.revisions;
+        (*current, *compacted) = (revision.max(*current), revision);
         self.history.drop_through(&self.cells, revision.saturating_sub(1));
     }
 

@@ -15,6 +15,8 @@ use super::tree;
 
 /// The number of cells of a lease.
 pub const LEASE_CELLS: usize = item_cells(size_of::<u64>(), 0) + 1;
+/// Maximum number of keys of a lease. One entry deletes them all.
+pub const LEASE_KEYS_MAX: usize = 10_000;
 
 /// A lease.
 #[derive(Clone, Copy, Debug)]

@@ -237,7 +237,7 @@ impl Clients {
 
     /// Sets how many more frames of each origin may be produced for each NIC.
     pub(crate) fn set_room(&mut self, room: impl Fn(Nic, Origin) -> usize) {
-        let has_etcd = self.etcd.is_some();
+        let has_etcd = self.etcd.as_ref().is_some_and(|it| it.server.counts().connections > 0);
         for (nic, stack) in &mut self.stacks {
             stack.set_room(|port| match (port, room(*nic, Origin::of_service(port))) {
                 // These two share a queue.

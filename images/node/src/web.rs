@@ -18,8 +18,9 @@ use crate::health::{Health, State};
 use crate::metrics;
 use crate::services::{Admitted, SERVICES};
 use crate::view::View;
+pub(crate) use acl::Transport;
 pub(crate) use gate::Gate;
-pub(crate) use visitor::{Transport, Visitor, Way};
+pub(crate) use visitor::{Visitor, Way, transport_of};
 pub(crate) use watchers::{ReportId, Subject, Task, Watchers};
 
 /// The result of an HTTP request.

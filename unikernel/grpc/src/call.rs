@@ -24,9 +24,10 @@ pub enum End {
 /// A message that is sent in parts.
 #[derive(Default)]
 pub struct Long {
-    /// The length of all parts, and of those that are missing.
-    pub bytes: usize,
+    /// The length of the parts that are missing.
     pub rest_bytes: usize,
+    /// What is left of its chunk, if it has only one.
+    pub chunk_bytes: Option<usize>,
     /// JSON that is not queued yet.
     pub held: String,
     pub converter: Option<protobuf::ToJson>,

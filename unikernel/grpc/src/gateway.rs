@@ -7,13 +7,12 @@ use protobuf::ToJson;
 
 use crate::call::End;
 use crate::status::Failure;
-use crate::{Connection, Method};
+use crate::{CallId, Connection, Method};
 
 pub const JSON: &str = "application/json";
 
-/// Some clients parse each chunk of a stream by itself, so the parts of a long message are joined if they
-/// have at most this size as protobuf.
-const JOINED_BYTES: usize = 128 * 1024;
+/// The name of a list, and what closes a message.
+const CLOSING_MAX_BYTES: usize = 64;
 
 /// What follows the version in the path, if the request is for the gateway.
 pub fn path(head: &RequestHead) -> Option<&str> {
@@ -47,6 +46,18 @@ impl Connection {
         long.converter.insert(converter).write(message, &mut long.held);
     }
 
+    /// Keeps the long message that has just been started in one chunk, because some clients parse each chunk
+    /// of a stream by itself. The rest must be the elements of one list; `json_bytes` tells their length as
+    /// JSON, each with a comma.
+    pub fn keep_together(&mut self, call: CallId, json_bytes: &dyn Fn() -> usize) {
+        let Some(index) = self.calls.find_open(call).filter(|_| self.wire.is_chunked()) else {
+            return;
+        };
+        let Some(long) = &mut self.calls[index].long else { return };
+        let bytes = *long.chunk_bytes.insert(long.held.len() + json_bytes() + CLOSING_MAX_BYTES);
+        self.enqueue_as(index, &[format!("{bytes:x}\r\n").as_bytes()], false);
+    }
+
     /// Returns `None` if the message turns out to be malformed.
     #[inline(never)]
     pub(crate) fn send_json_part(&mut self, index: usize, part: &[u8]) -> Option<()> {
@@ -57,10 +68,16 @@ impl Connection {
         let is_last = long.rest_bytes == 0;
         let after =
             if is_last { converter.is_complete().then(|| wrapping(method)[1])? } else { "" };
-        let joins =
-            method.streams_responses && self.wire.is_chunked() && long.bytes <= JOINED_BYTES;
-        if is_last || !joins {
-            let held = core::mem::take(&mut long.held);
+        let held = core::mem::take(&mut long.held);
+        if let Some(left) = &mut long.chunk_bytes {
+            *left = left.checked_sub(held.len() + after.len())?;
+            let (padding, end) = if is_last { (*left, "\r\n") } else { (0, "") };
+            self.enqueue_as(
+                index,
+                &[&held, &" ".repeat(padding), after, end].map(str::as_bytes),
+                false,
+            );
+        } else {
             self.enqueue(index, &[&held, after].map(str::as_bytes));
         }
         Some(())

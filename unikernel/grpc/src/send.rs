@@ -45,7 +45,7 @@ impl Connection {
             return self.fail(index, &MISUSE);
         };
         if rest_bytes > 0 {
-            call.long = Some(Box::new(Long { bytes: rest_bytes, rest_bytes, ..Long::default() }));
+            call.long = Some(Box::new(Long { rest_bytes, ..Long::default() }));
         }
         let (true, Wire::Http2(http2)) = (call.is_grpc, &mut self.wire) else {
             return self.send_json(index, method, first);
@@ -173,15 +173,19 @@ impl Connection {
     }
 
     /// Adds to the body of an open call; as one chunk, if the body has chunks.
-    #[inline(never)]
     pub(crate) fn enqueue(&mut self, index: usize, parts: &[&[u8]]) {
+        self.enqueue_as(index, parts, self.wire.is_chunked());
+    }
+
+    #[inline(never)]
+    pub(crate) fn enqueue_as(&mut self, index: usize, parts: &[&[u8]], is_chunk: bool) {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         if bytes == 0 {
             return;
         }
         let size = Digits::hexadecimal(bytes as u64);
         let [size, line_end]: [&[u8]; 2] =
-            if self.wire.is_chunked() { [size.as_bytes(), b"\r\n"] } else { [b""; 2] };
+            if is_chunk { [size.as_bytes(), b"\r\n"] } else { [b""; 2] };
         let queue = &mut self.calls[index].queue;
         self.queued_bytes -= queue.memory_bytes();
         let tail = queue.tail(size.len() + bytes + 2 * line_end.len());

@@ -2,7 +2,7 @@
 
 use alloc::collections::VecDeque;
 
-use acl::{Caller, Denied, Policy, Refusal};
+use acl::{Caller, Denied, Policy, Refusal, Transport};
 use base::Instant;
 use etcdapi::{METHODS, Method};
 use grpc::{CallId, Connection, Event};
@@ -11,7 +11,7 @@ use kv::KvService;
 use kv::service::ClientId;
 
 use super::calls::{Call, Calls};
-use super::host::{Host, Peer};
+use super::host::Host;
 use super::login::LastLogin;
 use super::maintenance;
 use crate::error::Error;
@@ -24,7 +24,7 @@ const RESTING_CALL_BYTES: usize = 1024;
 pub(super) struct Client {
     id: ClientId,
     pub(super) connection: Connection,
-    pub(super) peer: Peer,
+    pub(super) peer: Transport,
     login: LastLogin,
     /// Its calls with their numbers, ascending.
     pub(super) calls: VecDeque<(CallId, u64)>,
@@ -38,7 +38,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(id: ClientId, peer: Peer) -> Client {
+    pub(super) fn new(id: ClientId, peer: Transport) -> Client {
         let (connection, login, calls) =
             (Connection::new(&METHODS), LastLogin::default(), VecDeque::new());
         Client {

@@ -2,9 +2,8 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::IpAddr;
 
-use acl::{Login, Refusal};
+use acl::{Login, Refusal, Transport};
 use base::NodeId;
 use crypto::Digest;
 
@@ -38,17 +37,6 @@ pub struct Member {
     pub is_learner: bool,
 }
 
-/// What a connection tells about its client.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Peer {
-    /// Its address.
-    pub address: Option<IpAddr>,
-    /// Whether it uses TLS.
-    pub is_encrypted: bool,
-    /// That of its certificate.
-    pub fingerprint: Option<Digest>,
-}
-
 /// The node.
 pub trait Host {
     /// The present facts.
@@ -56,7 +44,7 @@ pub trait Host {
     /// The present members.
     fn members(&self) -> Vec<Member>;
     /// A client acts as a user. While it makes calls, this is repeated every few seconds.
-    fn note_login(&mut self, peer: Peer, login: Login);
+    fn note_login(&mut self, peer: Transport, login: Login);
     /// A call was refused.
     fn note_refusal(&mut self, refusal: Refusal);
 }

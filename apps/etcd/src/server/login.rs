@@ -6,13 +6,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use acl::{Caller, Login, Policy};
+use acl::{Caller, Login, Policy, Transport};
 use base::{Duration, Instant};
 use base64ct::{Base64, Encoding};
 use etcdapi::authenticate_request::{NAME, PASSWORD};
 use http1::RequestHead;
 
-use super::host::{Facts, Host, Peer};
+use super::host::{Facts, Host};
 use crate::error::Error;
 use crate::request::Fields;
 
@@ -26,7 +26,7 @@ pub(super) struct LastLogin(Option<(Vec<u8>, Caller, Instant)>);
 impl LastLogin {
     pub(super) fn caller(
         &mut self,
-        (peer, head): (Peer, &RequestHead),
+        (peer, head): (Transport, &RequestHead),
         policy: &Policy,
         host: &mut dyn Host,
         now: Instant,

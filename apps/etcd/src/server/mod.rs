@@ -21,7 +21,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
-use acl::Caller;
+use acl::{Caller, Transport};
 use base::{Duration, IdMap, Instant, limits};
 use etcdapi::{METHODS, Method};
 use kv::service::ClientId;
@@ -32,7 +32,7 @@ use crate::error::Error;
 use calls::{Call, Calls};
 use client::Client;
 use election::Candidate;
-pub use host::{Facts, Host, Member, Peer};
+pub use host::{Facts, Host, Member};
 use interests::Interests;
 use log::Log;
 use task::Task;
@@ -101,13 +101,13 @@ impl Server {
     }
 
     /// Adds a connection. It is also a client of the store, which aborts it if memory runs out.
-    pub fn open(&mut self, id: ClientId, peer: Peer, kv: &mut KvService, now: Instant) {
+    pub fn open(&mut self, id: ClientId, peer: Transport, kv: &mut KvService, now: Instant) {
         kv.open_internal(id, now);
         self.clients.insert(id, Box::new(Client::new(id, peer)));
     }
 
     /// A connection has established TLS.
-    pub fn set_peer(&mut self, id: ClientId, peer: Peer) {
+    pub fn set_peer(&mut self, id: ClientId, peer: Transport) {
         self.clients.get_mut(&id).into_iter().for_each(|client| client.peer = peer);
     }
 

@@ -215,7 +215,10 @@ fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
             }
             operation => {
                 turn.await_memory(txn::guess_bytes(machine, &operation))?;
-                let work = txn::run(turn.kv.machine_mut(), &turn.call.caller, &operation, &mut out);
+                let work = turn
+                    .kv
+                    .machine_mut()
+                    .beside_entries(|it| txn::run(it, &turn.call.caller, &operation, &mut out));
                 turn.work += work.unwrap_or(WORK_MAX);
                 work?;
             }

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use acl::{Caller, Denied, Policy, Refusal};
+use acl::{Caller, Denied, Policy, Refusal, Transport};
 use base::{Duration, Instant, limits};
 use bytes::Bytes;
 use etcdapi::Method;
@@ -13,7 +13,7 @@ use grpc::{CallId, Connection};
 use kv::service::ClientId;
 use kv::{KvMachine, KvService};
 
-use super::host::{Facts, Host, Peer};
+use super::host::{Facts, Host};
 use super::interests::Interests;
 use super::log::Log;
 use crate::encode::{HEADER, nested};
@@ -86,7 +86,7 @@ pub(super) struct Turn<'a> {
     /// Whether other calls of the client have long responses.
     pub(super) is_client_busy: bool,
     pub(super) connection: &'a mut Connection,
-    pub(super) peer: &'a Peer,
+    pub(super) peer: &'a Transport,
     pub(super) kv: &'a mut KvService,
     pub(super) log: &'a mut Log,
     pub(super) interests: &'a mut Interests,

@@ -1,6 +1,7 @@
 //! One watch: a position in the history, from which it reads on as fast as its client takes the events.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use etcdapi::watch_create_request as request;
 use etcdapi::watch_response::{FRAGMENT, WATCH_ID};
@@ -29,7 +30,8 @@ pub(super) struct Watch {
 /// The events of a response: those of whole revisions.
 pub(super) struct Batch {
     through: u64,
-    /// The number of changes that it has looked at for sending.
+    /// The number of their changes, and of those that it has looked at for sending.
+    changes: usize,
     done: usize,
     /// The length of the events that are not sent yet.
     pub(super) bytes: usize,
@@ -84,22 +86,32 @@ impl Watch {
     /// Chooses the next events.
     pub(super) fn measure(&self, turn: &mut Turn<'_>) -> Batch {
         let machine = turn.kv.machine();
-        let mut batch = Batch { through: self.seen, done: 0, bytes: 0 };
+        let mut batch = Batch { through: self.seen, changes: 0, done: 0, bytes: 0 };
         for (count, change) in machine.keyspace().changes_after(self.seen).enumerate() {
             let revision = change.revision(machine.keyspace().cells());
             if revision > batch.through && (batch.bytes >= STEP_BYTES / 2 || count >= STEP_WORK) {
                 return batch;
             }
-            batch.through = revision;
+            (batch.through, batch.changes) = (revision, count + 1);
             batch.bytes += self.event(machine, change).map_or(0, |event| event.bytes());
             turn.work += 1;
         }
         Batch { through: turn.revision().max(self.seen), ..batch }
     }
 
+    /// The message that has just been started has the events of these changes.
+    fn keep_together(&self, places: Range<usize>, turn: &mut Turn<'_>) {
+        let machine = turn.kv.machine();
+        turn.connection.keep_together(turn.call.id, &|| {
+            let changes =
+                machine.keyspace().changes_after(self.seen).skip(places.start).take(places.len());
+            changes.filter_map(|it| self.event(machine, it)).map(|it| it.json_bytes()).sum()
+        });
+    }
+
     /// Sends more of them, and returns whether that was all.
     pub(super) fn send(&mut self, id: u64, batch: &mut Batch, turn: &mut Turn<'_>) -> bool {
-        let (machine, is_first, mut events) = (turn.kv.machine(), batch.done == 0, Vec::new());
+        let (machine, start, mut events) = (turn.kv.machine(), batch.done, Vec::new());
         let mut changes = machine.keyspace().changes_after(self.seen).skip(batch.done);
         while events.len() < batch.bytes.min(STEP_BYTES)
             && let Some(change) = changes.next()
@@ -109,7 +121,7 @@ impl Watch {
         }
         drop(changes);
         batch.bytes -= events.len();
-        let is_last = batch.bytes == 0;
+        let (is_first, is_last) = (start == 0, batch.bytes == 0);
         if !events.is_empty() {
             // Some clients resume after the header, so it must not promise more than the batch has.
             let mut out = turn.header(batch.through);
@@ -119,9 +131,11 @@ impl Watch {
             );
             if self.wants_fragments || is_first && is_last {
                 turn.send_after(&out, events);
+                self.keep_together(start..batch.done, turn);
             } else {
                 if is_first {
                     turn.connection.send_long(turn.call.id, &out, events.len() + batch.bytes);
+                    self.keep_together(0..batch.changes, turn);
                 }
                 turn.send_part(events);
             }

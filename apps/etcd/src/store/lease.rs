@@ -9,7 +9,7 @@ use etcdapi::{
     lease_grant_request, lease_grant_response, lease_keep_alive_request, lease_keep_alive_response,
     lease_leases_response, lease_revoke_request, lease_status, lease_time_to_live_request,
 };
-use keyspace::{Keys, LEASE_CELLS, Lease, position_of};
+use keyspace::{Keys, LEASE_CELLS, LEASE_KEYS_MAX, Lease, position_of};
 use kv::{KvMachine, Mutant};
 use protobuf::Message;
 
@@ -19,8 +19,6 @@ use crate::error::Error;
 use crate::request::Fields;
 use crate::rights;
 
-/// Maximum number of keys of a lease. One entry deletes them all.
-pub(crate) const KEYS_MAX: usize = 10_000;
 /// etcd's bounds for the time to live, in seconds.
 const TTL_MIN: u64 = 2;
 const TTL_MAX: u64 = 9_000_000_000;
@@ -85,7 +83,7 @@ pub(crate) fn revoke(
 
 /// How many leases one command renews. A user with fewer rights has the keys of each one checked.
 pub(crate) fn renewals_max(caller: &Caller) -> usize {
-    if rights::to_put(caller, Keys::ALL).is_ok() { 256 } else { WORK_MAX / KEYS_MAX }
+    if rights::to_put(caller, Keys::ALL).is_ok() { 256 } else { WORK_MAX / LEASE_KEYS_MAX }
 }
 
 /// The command has a field with each ID, and the reply one with each response.

@@ -14,9 +14,10 @@ use alloc::vec::Vec;
 
 use acl::Grant;
 use base::codec::{Codec, Writer};
+use bytes::Bytes;
 use etcdapi::{Method, compaction_request};
 use kv::KvMachine;
-use sessions::{Draft, Reply};
+use sessions::{Draft, Entry, Reply};
 
 use crate::error::Error;
 use crate::request::{Fields, Operation};
@@ -40,6 +41,8 @@ const LOGGED: [Method; 13] = [
     Method::Resign,
 ];
 const HEAD_BYTES: usize = 9;
+/// Revisions stay exact as floating-point numbers.
+const SKIPPED_MAX: u64 = 1 << 52;
 /// Maximum work of a request that is executed at once, in visits of a key. No heartbeat is sent meanwhile.
 pub(crate) const WORK_MAX: usize = 100_000;
 
@@ -50,6 +53,30 @@ pub(crate) fn draft(grant: Grant, method: Method, request: &[u8]) -> Draft {
         grant.write(&mut writer);
         writer.u8(number as u8).bytes(request);
     })
+}
+
+/// Whether an entry can only free memory, so that a log that is almost full should take it.
+#[cold]
+pub fn frees_memory(entry: &Bytes) -> bool {
+    let Ok(Entry::Request { request, .. }) = Entry::decode(entry) else { return false };
+    match split(&request.command) {
+        Some((_, Method::Txn, request)) => Operation::decode(Method::Txn, request)
+            .is_ok_and(|txn| !txn.any(&mut |it| matches!(it, Operation::Put(_)))),
+        Some((_, method, _)) => {
+            use Method::{Compact, DeleteRange, LeaseRevoke, Resign, Unlock};
+            matches!(method, Compact | DeleteRange | LeaseRevoke | Resign | Unlock)
+        }
+        None => false,
+    }
+}
+
+fn split(command: &[u8]) -> Option<(Grant, Method, &[u8])> {
+    let ([grant @ .., number], request) = command.split_first_chunk::<HEAD_BYTES>()?;
+    Some((
+        Grant::from_bytes(grant).unwrap_or_default(),
+        *LOGGED.get(usize::from(*number))?,
+        request,
+    ))
 }
 
 /// The revision and the response in a reply.
@@ -77,16 +104,14 @@ pub fn execute(machine: &mut KvMachine, command: &[u8]) -> Reply {
 }
 
 fn run(machine: &mut KvMachine, command: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
-    let ([grant @ .., number], request) =
-        command.split_first_chunk::<HEAD_BYTES>().ok_or(Error::Unsupported)?;
-    let method = *LOGGED.get(usize::from(*number)).ok_or(Error::Unsupported)?;
+    let (grant, method, request) = split(command).ok_or(Error::Unsupported)?;
     Error::NeedsUpgrade.unless(machine.settings().version >= crate::VERSION)?;
     let is_ordered = machine.keyspace().is_ordered();
     if method == ORDER {
         return Error::NoSpace.unless(is_ordered || machine.order_more());
     }
     Error::Unsupported.unless(is_ordered)?;
-    let (policy, grant) = (machine.policy(), Grant::from_bytes(grant).unwrap_or_default());
+    let policy = machine.policy();
     let caller =
         &policy.caller(grant.login).filter(|_| policy.honours(grant)).ok_or(Error::OldRights)?;
     match method {
@@ -107,7 +132,8 @@ fn compact(machine: &mut KvMachine, request: &Fields<'_>) -> Result<(), Error> {
     let revision = request.positive(compaction_request::REVISION).unwrap_or(0);
     let revisions = machine.keyspace().revisions();
     Error::Compacted.unless(revision > revisions.compacted)?;
-    Error::FutureRevision.unless(revision <= revisions.current)?;
+    let may_skip = request.flag(compaction_request::SKIP) && revision <= SKIPPED_MAX;
+    Error::FutureRevision.unless(revision <= revisions.current || may_skip)?;
     machine.compact(revision);
     Ok(())
 }

@@ -78,10 +78,12 @@ pub(crate) fn join(
     let sign = if id.cast_signed() < 0 { "-" } else { "" };
     let key = [name, format!("/{sign}{:x}", id.cast_signed().unsigned_abs()).as_bytes()].concat();
     let before = machine.keyspace().item_of(&key);
-    let created = before.map_or(machine.applied().0, |it| Target::Created.number(machine, it));
+    let created =
+        before.map_or(machine.entry_version().0, |it| Target::Created.number(machine, it));
     machine.spend_on_keys(before.map_or(0, |_| machine.keyspace().count_present(queue.keys())));
     let winner = || queue.survey(machine, u64::MAX, 0).map(|[first, _]| first);
-    let joined = if before.is_some() && winner() == Ok(before) { 0 } else { machine.applied().0 };
+    let joined =
+        if before.is_some() && winner() == Ok(before) { 0 } else { machine.entry_version().0 };
     if let Err(error) = put(machine, caller, &key, value, id) {
         if let Some(lease) = machine.keyspace().lease(id).filter(|_| given == 0) {
             machine.delete_item(lease.item);

@@ -5,7 +5,7 @@ use core::cmp::Ordering;
 
 use etcdapi::range_response::{COUNT, KVS, MORE};
 use keyspace::{CellId, Keys, Revisions};
-use kv::{KvMachine, Mutant};
+use kv::{KvMachine, Mutant, order};
 
 use crate::encode::{Pair, numbers};
 use crate::error::Error;
@@ -106,7 +106,10 @@ impl Range<'_> {
             }
         }
         if !is_by_key {
-            found.items.sort_by(|one, other| self.compare(machine, *one, *other));
+            let items = &found.items;
+            let places =
+                order(items.len(), &|one, other| self.compare(machine, items[one], items[other]));
+            found.items = places.iter().map(|at| items[*at]).collect();
         }
         found.has_more = found.items.len() > self.limit;
         found.items.truncate(self.limit);

@@ -176,7 +176,7 @@ impl<'a> Plan<'a> {
         if id != 0 {
             let lease = keyspace.lease(id).ok_or(Error::LeaseNotFound)?;
             let added = self.puts.iter().filter(|it| it.1 == id).count();
-            Error::LeaseFull.unless(lease.keys + added < lease::KEYS_MAX)?;
+            Error::LeaseFull.unless(lease.keys + added < keyspace::LEASE_KEYS_MAX)?;
             if added == 0 {
                 let (work, verdict) = lease::check_keys(machine, caller, lease, rights::to_put);
                 verdict.and(self.spend(work))?;

@@ -163,6 +163,15 @@ fn costly_entries_make_the_node_pause_even_if_they_fail() {
 }
 
 #[test]
+fn costly_reads_do_not_hold_up_entries() {
+    let mut node = Node::new();
+    node.fill(0..5_000, 0, 0);
+    node.on_both(kv::KvMachine::handle_pause);
+    node.ok(Txn, json!({"compare": [all(json!({"version": 1}))]}));
+    node.on_both(|machine| assert!(!machine.needs_pause()));
+}
+
+#[test]
 fn leases_in_a_list() {
     let mut node = Node::new();
     node.entry(|machine| (1..=100_000).for_each(|id| machine.put_lease(id, 60)));
@@ -209,4 +218,21 @@ fn old_members_must_be_upgraded_first() {
     node.gets(call, json!(["upgrade all of them"]));
     node.check(Status, json!({}), json!({"leader": 1}));
     assert!(node.log.is_empty());
+}
+
+#[test]
+fn a_full_log_can_tell_deletions_from_other_writes() {
+    let (mut node, delete) = (Node::new(), json!([{"request_delete_range": {"key": "a"}}]));
+    for (method, request, frees) in [
+        (Put, json!({"key": "a"}), false),
+        (DeleteRange, json!({"key": "a"}), true),
+        (Txn, json!({"success": delete}), true),
+        (Txn, json!({"success": delete, "failure": puts(1, 0)}), false),
+        (LeaseGrant, json!({"ID": 1}), false),
+        (LeaseRevoke, json!({"ID": 1}), true),
+    ] {
+        node.ok(method, request);
+        let entry = node.log.last().unwrap().slice(sessions::PREFIX_BYTES..);
+        assert_eq!(etcd::frees_memory(&entry), frees, "{method:?}");
+    }
 }

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use acl::Transport;
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
-use etcd::{Facts, Host, Member, Peer, Server};
+use etcd::{Facts, Host, Member, Server};
 use kv::machine::{Decision, Outcome, PREFIX_BYTES, RESERVE_BYTES, Settings, SnapshotPart};
 use kv::service::{ClientId, Config, Output};
 use kv::{KvMachine, KvService};
@@ -31,7 +32,7 @@ impl Host for Surroundings {
         vec![Member { id: self.facts.node, url: None, is_learner: false }]
     }
 
-    fn note_login(&mut self, _: Peer, _: acl::Login) {}
+    fn note_login(&mut self, _: Transport, _: acl::Login) {}
 
     fn note_refusal(&mut self, _: acl::Refusal) {
         self.refusals += 1;
@@ -131,7 +132,7 @@ impl Node {
     }
 
     pub fn connect(&mut self, is_encrypted: bool) {
-        let peer = Peer { is_encrypted, ..Peer::default() };
+        let peer = Transport { is_encrypted, ..Transport::default() };
         self.server.open(ClientId(self.clients.len() as u64), peer, &mut self.kv, self.now);
         self.clients.push(Client::new());
         self.run();

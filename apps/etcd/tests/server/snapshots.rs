@@ -94,3 +94,26 @@ fn clients_of_a_restored_backup_must_read_again() {
     node.ok(LeaseRevoke, json!({"ID": 1}));
     node.gets(new, json!([{"events": [{"kv": {"mod_revision": JUMP + 1}}]}]));
 }
+
+#[test]
+fn skipped_revisions_are_compacted_and_stay_skipped() {
+    const TO: u64 = 1 << 52;
+    let mut node = Node::new();
+    node.put("a", "old");
+    let present = node.watch(json!({"key": "a"}));
+    let skip = |revision| json!({"revision": revision, "coterie_skip": true});
+    for revision in [TO + 1, u64::MAX / 2] {
+        node.check(Compact, skip(revision), "future");
+    }
+    node.check(Compact, skip(TO), json!({"header": {"revision": TO}}));
+    node.check(Compact, skip(TO), "compacted");
+    let moved = node.open(Watch, json!({"create_request": {"key": "a", "start_revision": 5_000}}));
+    node.gets(moved, json!([{}, {"compact_revision": TO}]));
+    for revision in [TO + 2, TO + 3] {
+        node.put("a", "new");
+        node.gets(present, json!([{"events": [{"kv": {"mod_revision": revision}}]}]));
+        node.install_snapshot();
+        node.on_both(|machine| assert_eq!(machine.version(b"a").0, revision));
+    }
+    node.check(Campaign, json!({"name": "e"}), json!({"leader": {"rev": TO + 4}}));
+}

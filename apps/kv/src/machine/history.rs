@@ -23,6 +23,8 @@ pub struct History {
     /// The entry that enabled versions; no key has a lower one. Snapshots of the first release contain no
     /// versions, so nodes disagree on earlier ones.
     pub(super) since: LogIndex,
+    /// By how much versions are ahead of the indexes of their entries: see [`KvMachine::compact`].
+    pub(super) lead: u64,
     /// The entry that last removed all keys.
     flushed: LogIndex,
     /// For each group, the entry that last removed one of its keys after that. Groups beyond the end have 0.
@@ -75,6 +77,12 @@ impl KvMachine {
         self.version_of(self.visible(key))
     }
 
+    /// The version of the keys that the current entry writes.
+    #[inline]
+    pub fn entry_version(&self) -> LogIndex {
+        LogIndex(self.applied.0 + self.history.lead)
+    }
+
     pub(super) fn version_of(&self, item: Option<CellId>) -> LogIndex {
         item.map_or(LogIndex(0), |item| {
             self.keyspace.cells().modified(item).max(self.history.since)
@@ -94,14 +102,14 @@ impl KvMachine {
 
     /// Removes an item for this reason.
     pub(super) fn remove(&mut self, item: CellId, event: Event) {
-        self.history.note_removal(self.keyspace.cells().tag(item), self.applied.0);
+        self.history.note_removal(self.keyspace.cells().tag(item), self.entry_version().0);
         self.note_item(event, item);
         self.keyspace.remove(item);
     }
 
     /// Removes all keys.
     pub(super) fn flush(&mut self) {
-        self.history.flushed = self.applied;
+        self.history.flushed = self.entry_version();
         self.history.removed.clear();
         if let Some(events) = &mut self.events {
             events.is_flushed |= !self.keyspace.is_empty();

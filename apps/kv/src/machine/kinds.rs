@@ -45,7 +45,7 @@ impl KvMachine {
         let is_of_kind = item.is_none_or(|item| self.kind(item) == collections::kind_of(call));
         if let Some(item) = item.filter(|_| is_of_kind) {
             value.reserve_exact(self.length(item));
-            self.keyspace.cells().value(item).for_each(|piece| value.extend_from_slice(piece));
+            self.keyspace.cells().value(item).append_to(&mut value);
         }
         collections::execute(call, is_of_kind.then_some(&value))
             .unwrap_or_else(|error| error.reply().into())

@@ -364,7 +364,7 @@ impl KvMachine {
     pub fn skip(&mut self, index: LogIndex) {
         assert!(index > self.applied, "entry {index} is applied after {}", self.applied);
         self.applied = index;
-        self.keyspace.begin_entry(index);
+        self.keyspace.begin_entry(self.entry_version());
     }
 
     /// Executes a request, unless it was executed before or is out of order.

@@ -87,8 +87,10 @@ impl KvMachine {
         if matches!(event, Event::Set | Event::New) { 0 } else { self.keyspace.cells().lease(item) }
     }
 
-    /// See [`Keyspace::compact`].
+    /// See [`Keyspace::compact`]. If the revision is still to come, all before it are skipped.
     pub fn compact(&mut self, revision: u64) {
+        self.history.lead += revision.saturating_sub(self.entry_version().0);
+        self.keyspace.begin_entry(self.entry_version());
         self.keyspace.compact(revision);
     }
 
@@ -100,7 +102,7 @@ impl KvMachine {
     /// Drops the history, for a new cluster. Clients of the old one must read everything again.
     pub fn forget_history(&mut self) {
         if self.keyspace.has_order() {
-            self.keyspace.forget_history(self.applied);
+            self.keyspace.forget_history(self.entry_version());
         }
     }
 

@@ -22,6 +22,15 @@ impl KvMachine {
         self.work = 0;
     }
 
+    /// Runs a read that shares its code with entries. Its work does not count, or readers could keep the node
+    /// from applying any.
+    pub fn beside_entries<T>(&mut self, read: impl FnOnce(&mut KvMachine) -> T) -> T {
+        let work = self.work;
+        let result = read(self);
+        self.work = work;
+        result
+    }
+
     /// Counts the work of visiting so many keys.
     pub fn spend_on_keys(&mut self, keys: usize) {
         self.work += keys * KEY_STEPS;

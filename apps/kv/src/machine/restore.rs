@@ -98,6 +98,8 @@ pub struct Restore {
     pub(super) settings: Settings,
     pub(super) sessions: Sessions,
     history: History,
+    /// See [`History::lead`].
+    lead: u64,
     scripts: ScriptCache,
     configuration: Bytes,
     /// The states of other state machines with their IDs. Invariant: at most [`STATES_MAX_BYTES`] in total.
@@ -227,8 +229,9 @@ impl Restore {
                 self.take_session(reader)
             }
             (Expected::Contents(SECTION_STORE), ORDER) if self.version == VERSION => {
+                self.lead = reader.u64()?;
                 let Some(keyspace) = keyspace else { return Ok(()) };
-                keyspace.restore_order(&mut reader, self.applied)?;
+                keyspace.restore_order(&mut reader, self.last_version())?;
                 Ok(reader.finish()?)
             }
             (Expected::Contents(SECTION_STORE), SCRIPT) if self.version == VERSION => {
@@ -262,6 +265,10 @@ impl Restore {
     pub(super) fn take_states(&mut self) -> States {
         let states = core::mem::take(&mut self.states);
         states.into_iter().map(|(id, state)| (id, state.into())).collect()
+    }
+
+    fn last_version(&self) -> LogIndex {
+        LogIndex(self.applied.0.saturating_add(self.lead))
     }
 
     fn take_head(&mut self, mut reader: Reader<'_>) -> Result<(), RestoreError> {
@@ -313,7 +320,7 @@ impl Restore {
         let value_bytes = length.checked_sub(head.len() + key_bytes);
         let value_bytes = value_bytes.filter(|bytes| *bytes <= limits::VALUE_MAX_BYTES);
         let value_bytes = value_bytes.ok_or(RestoreError::Malformed)?;
-        if key_bytes > limits::KEY_MAX_BYTES || modified > self.applied {
+        if key_bytes > limits::KEY_MAX_BYTES || modified > self.last_version() {
             return Err(RestoreError::Malformed);
         }
         let Ok(key) = reader.bytes(key_bytes) else { return Ok(None) };
@@ -449,6 +456,7 @@ impl KvMachine {
         self.applied = applied;
         self.settings = restore.settings;
         self.history = core::mem::take(&mut restore.history);
+        self.history.lead = restore.lead;
         self.scripts = core::mem::take(&mut restore.scripts);
         self.sessions = core::mem::take(&mut restore.sessions);
         let states = restore.take_states();

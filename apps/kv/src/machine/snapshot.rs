@@ -13,7 +13,7 @@
 //!   others (257…)  state 10  bytes                  any number of pieces
 //!   store (256)    history 11  since:8  flushed:8  count:2  { group:2  removed:8 }…  notifications:2
 //!                  item 9  deadline_ms:8  modified:8  key length:4  key  value
-//!                  order 12  see `Keyspace::encode_order`          before the items
+//!                  order 12  lead:8  see `Keyspace::encode_order`  before the items
 //!                  typed item 13  kind:1, then as an item
 //!                  ordered item 14  kind:1  `Lineage`:40, then as an item
 //!                  script 15  is_loaded:1  source                  before the items, oldest first
@@ -156,7 +156,9 @@ impl KvMachine {
             });
         }
         if self.keyspace.has_order() {
-            record(&mut bytes, ORDER, |writer| self.keyspace.encode_order(writer));
+            record(&mut bytes, ORDER, |writer| {
+                self.keyspace.encode_order(writer.u64(self.history.lead))
+            });
         }
         self.snapshot = Some(Snapshot {
             version: if is_first_release { FIRST_RELEASE } else { VERSION },
@@ -171,7 +173,7 @@ impl KvMachine {
             },
             is_complete: false,
         });
-        self.keyspace.begin_walk(self.applied);
+        self.keyspace.begin_walk(self.entry_version());
         self.applied
     }
 
@@ -254,7 +256,7 @@ impl Snapshot {
         }
         writer.u32(key_bytes as u32);
         let key_start = self.bytes.len();
-        cells.key(item).for_each(|piece| self.bytes.extend_from_slice(piece));
+        cells.key(item).append_to(&mut self.bytes);
         if is_first_release {
             let index = position_of(&self.bytes[key_start..]);
             self.fingerprint.item = SipHasher24::new_with_keys(index, deadline_ms);

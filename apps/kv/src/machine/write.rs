@@ -253,7 +253,9 @@ impl KvMachine {
             (SetAnswer::Previous, Some(item)) => Answer::Value(self.pin(item)),
             (SetAnswer::Previous, None) => Reply::Nil.into(),
             (SetAnswer::Done, _) if holds => Reply::Ok.into(),
-            (SetAnswer::Version, _) if holds => Reply::Integer(self.applied.0.cast_signed()).into(),
+            (SetAnswer::Version, _) if holds => {
+                Reply::Integer(self.entry_version().0.cast_signed()).into()
+            }
             (SetAnswer::Done | SetAnswer::Version, _) => Reply::Nil.into(),
             (SetAnswer::Count, _) => Reply::count(usize::from(holds)).into(),
         };

@@ -22,9 +22,6 @@ use crate::command::{Command, Credentials, Local, Read, Spec};
 use crate::machine::{Answer, REVOKED};
 use crate::resp::Reply;
 
-/// Maximum number of refusals that wait for [`KvService::poll_refusal`].
-const REFUSALS_MAX: usize = 64;
-
 const NO_AUTH: Reply = Reply::error("NOAUTH Authentication required.");
 const WRONG_PASSWORD: Reply =
     Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
@@ -143,7 +140,7 @@ impl KvService {
         // What a client gives as a name may be its password.
         let known = str::from_utf8(user).ok().and_then(|name| self.machine.policy().named(name));
         let user = known.map_or(String::new(), |user| user.name.clone());
-        if self.admission.refusals.len() < REFUSALS_MAX {
+        if self.admission.refusals.len() < acl::REFUSALS_MAX {
             self.admission.refusals.push(Refusal { user, address, reason });
         }
     }

@@ -278,7 +278,7 @@ impl Clients {
                 Client::Resp(client, _) => kv.handle_encrypted(*client, session.fingerprint()),
                 Client::Http(_) => {}
                 Client::Etcd(client) => {
-                    let peer = super::etcd::peer_of(crate::web::Transport::of(stack, id));
+                    let peer = crate::web::transport_of(stack, id);
                     self.etcd.as_mut()?.server.set_peer(*client, peer);
                 }
                 Client::Service { .. } => {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use acl::{Login, Refusal};
 use base::{ClusterId, Instant};
-use etcd::{Facts, Host, Member, Peer, Server};
+use etcd::{Facts, Host, Member, Server};
 use kv::KvService;
 use kv::service::ClientId;
 use net::host::{ConnectionId, HostStack};
@@ -55,25 +55,15 @@ impl Host for Surroundings<'_> {
         voters.iter().chain(learners).copied().map(member).collect()
     }
 
-    fn note_login(&mut self, Peer { address, is_encrypted, fingerprint }: Peer, login: Login) {
-        self.exposure.note(
-            "etcd",
-            Transport { address, is_encrypted, fingerprint },
-            login,
-            self.now,
-        );
+    fn note_login(&mut self, peer: Transport, login: Login) {
+        self.exposure.note("etcd", peer, login, self.now);
     }
 
     fn note_refusal(&mut self, refusal: Refusal) {
-        const REFUSALS_MAX: usize = 64;
-        if self.refusals.len() < REFUSALS_MAX {
+        if self.refusals.len() < acl::REFUSALS_MAX {
             self.refusals.push(refusal);
         }
     }
-}
-
-pub(super) fn peer_of(Transport { address, is_encrypted, fingerprint }: Transport) -> Peer {
-    Peer { address, is_encrypted, fingerprint }
 }
 
 impl Clients {
@@ -84,7 +74,7 @@ impl Clients {
         kv: &mut KvService,
         now: Instant,
     ) {
-        let peer = peer_of(self.transport(socket));
+        let peer = self.transport(socket);
         let new = || {
             Box::new(Etcd {
                 server: Server::new(NamedCommand::header(ETCD)),

@@ -11,7 +11,7 @@ use shell::{Listing, Value};
 
 use super::grpc::connection_of;
 use super::{Client, Clients, ConnectionKey};
-use crate::web::Transport;
+use crate::web::{Transport, transport_of};
 
 /// A client that has left is remembered for this long …
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -54,7 +54,7 @@ impl Clients {
     /// How a client is connected.
     pub(crate) fn transport(&self, socket: ConnectionKey) -> Transport {
         let (nic, id) = connection_of(socket);
-        self.stack(nic).map(|stack| Transport::of(stack, id)).unwrap_or_default()
+        self.stack(nic).map(|stack| transport_of(stack, id)).unwrap_or_default()
     }
 
     /// An HTTP client has made a request that needs a user.

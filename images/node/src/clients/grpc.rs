@@ -139,7 +139,7 @@ impl Channel {
                 let number = self.last_number << CALL_SHIFT;
                 let mut call =
                     Call::new((nic, ConnectionId(number | id.0)), number | self.account.0, stream);
-                call.begin(&head, is_end, crate::web::Transport::of(stack, id), pages);
+                call.begin(&head, is_end, crate::web::transport_of(stack, id), pages);
                 self.calls.push(call);
             }
             Event::Reset { stream, .. } => {

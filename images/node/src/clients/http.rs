@@ -361,7 +361,7 @@ impl HttpClient {
     fn answer_expectation(&mut self, stack: &HostStack, id: ConnectionId, pages: &mut Pages) {
         let Phase::Receiving(parser) = &mut self.phase else { return };
         let Some(request) = parser.take_expectation() else { return };
-        match web::refusal(request, web::Transport::of(stack, id), &pages.gate) {
+        match web::refusal(request, web::transport_of(stack, id), &pages.gate) {
             None => self.output.extend_from_slice(http::CONTINUE),
             Some(mut response) => {
                 add_fields(&mut response, &mut pages.gate.fields(request));

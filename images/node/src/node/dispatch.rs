@@ -25,8 +25,16 @@ impl Node {
         self.has_moved = true;
         match output {
             StoreOutput::Propose { payload, proposal, is_first_release, frees_memory } => {
+                let is_etcd_deletion = || {
+                    let header = raft::NamedCommand::header(crate::machines::ETCD);
+                    !is_first_release
+                        && payload.starts_with(&header)
+                        && etcd::frees_memory(&payload.slice(header.len()..))
+                };
                 let proposed = match is_first_release {
-                    _ if !frees_memory && self.replica.spares_log() => Err(ProposeError::LogFull),
+                    _ if !frees_memory && self.replica.spares_log() && !is_etcd_deletion() => {
+                        Err(ProposeError::LogFull)
+                    }
                     true => self.replica.propose(payload),
                     false => self.replica.propose_named(payload),
                 };

@@ -2,31 +2,18 @@
 
 use alloc::format;
 use alloc::string::String;
-use core::net::IpAddr;
 
-use acl::Caller;
+use acl::{Caller, Transport};
 use base::NodeId;
-use crypto::Digest;
 use net::host::{ConnectionId, HostStack};
 use net::http::Request;
 
-/// What a connection tells about its client.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Transport {
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) is_encrypted: bool,
-    /// That of its certificate.
-    pub(crate) fingerprint: Option<Digest>,
-}
-
-impl Transport {
-    pub(crate) fn of(stack: &HostStack, id: ConnectionId) -> Transport {
-        let session = stack.session(id);
-        Transport {
-            address: stack.remote(id).map(|it| it.ip()),
-            is_encrypted: session.is_some(),
-            fingerprint: session.and_then(tls::Session::fingerprint),
-        }
+pub(crate) fn transport_of(stack: &HostStack, id: ConnectionId) -> Transport {
+    let session = stack.session(id);
+    Transport {
+        address: stack.remote(id).map(|it| it.ip()),
+        is_encrypted: session.is_some(),
+        fingerprint: session.and_then(tls::Session::fingerprint),
     }
 }
 

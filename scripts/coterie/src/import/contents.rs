@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES};
+use keyspace::{CELL_BYTES, LEASE_CELLS, LEASE_KEYS_MAX, item_cells};
 use serde_json::{Value, json};
 
 use super::gateway::{self, Gateway, Item, OUT_OF_RANGE, Scan, encode};
@@ -16,15 +17,12 @@ const BATCH_KEYS_MAX: usize = 128;
 /// Other clients of the cluster wait behind a batch.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// The most keys that a node attaches to a lease.
-pub(super) const LEASE_KEYS_MAX: usize = 10_000;
 /// The memory that a lease takes in a node.
-pub(super) const LEASE_COST: u64 = 128;
+pub(super) const LEASE_COST: u64 = (LEASE_CELLS * CELL_BYTES) as u64;
 
-/// The memory that a key takes in a node: a header, the key and the value, in cells that each have a link,
-/// and a cell in the ordered index.
+/// The memory that a key takes in a node, with its cell for the order.
 pub(super) fn cost(item: &Item) -> u64 {
-    ((40 + item.key.len() + item.value_bytes()).div_ceil(60) as u64 + 1) * 64
+    ((item_cells(item.key.len(), item.value_bytes()) + 1) * CELL_BYTES) as u64
 }
 
 #[derive(Default)]

@@ -63,19 +63,27 @@ pub(crate) fn run(folder: &Folder, options: &Options) -> Result<ExitCode> {
     let target = &Target::find(&enter(folder)?, options.to)?;
     let prefix = options.prefix.as_deref().unwrap_or_default().as_encoded_bytes();
     interrupt::watch()?;
-    // The first request orders the existing keys, which changes how much is free.
-    target.count(prefix)?;
     let memory = target.memory()?;
     let free_bytes = memory.max.saturating_sub(memory.used);
     let report = &mut Report { free_bytes, ..Report::default() };
     let contents = &mut Contents::read(&source, prefix, memory.max, report)?;
     if report.needed_bytes <= memory.max {
         contents.read_leases(&source, report)?;
-        report.outcome = Keeper::during(target, |keeper| {
-            Import { options, contents, target, keeper, report }.run(&source)
-        })?;
+        report.outcome = match memory.unordered.filter(|_| options.dry_run) {
+            Some(keys) => check_alone(contents, keys as usize, report),
+            None => Keeper::during(target, |keeper| {
+                Import { options, contents, target, keeper, report }.run(&source)
+            })?,
+        };
     }
     report.print(options.output.is_json)
+}
+
+/// A dry run that does not read the cluster's keys, because that would order them for good.
+fn check_alone(contents: &Contents, keys: usize, report: &mut Report) -> Outcome {
+    report.needed_bytes += contents.leases.len() as u64 * LEASE_COST;
+    (report.written, report.unchecked) = (contents.items.len(), keys);
+    if report.problems.is_empty() && report.fits() { Outcome::Checked } else { Outcome::Refused }
 }
 
 struct Import<'a> {
@@ -94,6 +102,7 @@ impl<'a> Import<'a> {
         } else if self.options.dry_run {
             return Ok(Outcome::Checked);
         }
+        self.target.skip_past(self.report.revision)?;
         let copied = self.write(&plan).and_then(|()| self.verify());
         copied.map_err(|it| {
             anyhow!("{it:#}\nThe import is incomplete; the same command continues it.")

@@ -96,6 +96,7 @@ pub(super) struct Report {
     pub(super) written: usize,
     pub(super) deleted: usize,
     pub(super) extra: usize,
+    pub(super) unchecked: usize,
     pub(super) expired: usize,
     pub(super) needed_bytes: u64,
     pub(super) free_bytes: u64,
@@ -136,6 +137,7 @@ impl Report {
             ("there already".into(), keys - written),
             (format!("{verb}deleted"), deleted),
             ("only in the cluster".into(), extra),
+            ("in the cluster, and only checked for conflicts by the import".into(), self.unchecked),
             ("left out, as their leases have ended".into(), expired),
         ];
         let counts = counts.iter().filter(|(_, count)| *count > 0);

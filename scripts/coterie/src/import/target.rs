@@ -5,15 +5,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use keyspace::{CELL_BYTES, Keyspace};
 use launcher::cluster::state::Description;
 use launcher::cluster::{api, client, etcd_ports, remote};
 use launcher::script;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::gateway::{self, Gateway, UNAVAILABLE};
 
 /// After this time another node is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// More revisions than etcd makes until its clients have moved.
+const REVISION_GAP: i64 = 1_000_000_000;
 
 pub(super) struct Target {
     agent: ureq::Agent,
@@ -24,11 +27,13 @@ pub(super) struct Target {
     current: AtomicUsize,
 }
 
-/// The memory of the store, in bytes.
+/// The memory of the store once its keys are ordered, in bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Memory {
     pub(super) used: u64,
     pub(super) max: u64,
+    /// The number of keys, if no etcd client has made the cluster order them yet.
+    pub(super) unordered: Option<u64>,
 }
 
 impl Target {
@@ -61,8 +66,24 @@ impl Target {
             let value = page.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
             value.and_then(|it| it.parse().ok()).with_context(|| format!("no metric {name}"))
         };
-        let max = sample("coterie_kv_memory_max_bytes")?;
-        Ok(Memory { used: sample("coterie_kv_memory_bytes")?, max })
+        let used: u64 = sample("coterie_kv_memory_bytes")?;
+        let (max, keys) = (sample("coterie_kv_memory_max_bytes")?, sample("coterie_kv_keys")?);
+        if sample("coterie_etcd_revision").is_ok_and(|it| it > 0) {
+            return Ok(Memory { used, max, unordered: None });
+        }
+        let max = Keyspace::beside_history(max as usize) as u64;
+        Ok(Memory { used: used + keys * CELL_BYTES as u64, max, unordered: Some(keys) })
+    }
+
+    /// Lets the cluster continue far above a revision of etcd. A client that resumes at one of those is told
+    /// that it is compacted, and fencing tokens keep growing.
+    pub(super) fn skip_past(&self, revision: i64) -> Result<()> {
+        let revision = (revision / REVISION_GAP + 2).saturating_mul(REVISION_GAP).to_string();
+        match self.call("kv/compaction", json!({ "revision": revision, "coterie_skip": true })) {
+            // An earlier run has done it.
+            Err(error) if format!("{error:#}").contains("has been compacted") => Ok(()),
+            result => result.map(drop).context("cannot raise the cluster's revision"),
+        }
     }
 
     fn send(&self, address: SocketAddr, path: &str, body: &str) -> Result<Value> {

@@ -68,7 +68,7 @@ fn keys_of_a_lease_that_has_ended_are_left_out() {
 #[test]
 fn the_keys_of_a_lease_are_limited() {
     for more in [0, 1, 100_000] {
-        let items = vec![Item { lease: 1, ..Item::default() }; contents::LEASE_KEYS_MAX + more];
+        let items = vec![Item { lease: 1, ..Item::default() }; keyspace::LEASE_KEYS_MAX + more];
         let (mut contents, mut report) =
             (Contents { items, ..Contents::default() }, Report::default());
         contents.read_leases(&|_| Ok(json!({ "grantedTTL": "9" })), &mut report).unwrap();

@@ -1,7 +1,8 @@
 //! Clients of etcd's gateway, at a node that leads alone.
 
+use acl::Transport;
 use base::{Duration, Instant, LogIndex, Term};
-use etcd::{Facts, Host, Member, Peer, Server};
+use etcd::{Facts, Host, Member, Server};
 use kv::KvService;
 use kv::machine::{Decision, PREFIX_BYTES, Settings};
 use kv::service::{ClientId, Config, Output};
@@ -29,7 +30,7 @@ impl Host for Alone {
         Vec::new()
     }
 
-    fn note_login(&mut self, _: Peer, _: acl::Login) {}
+    fn note_login(&mut self, _: Transport, _: acl::Login) {}
 
     fn note_refusal(&mut self, _: acl::Refusal) {}
 }
@@ -84,7 +85,7 @@ impl World {
         let rest = format!(" HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", body.len());
         let client = ClientId(self.clients.len() as u64);
         self.clients.push([b"POST /v3/", path, rest.as_bytes(), body].concat());
-        self.server.open(client, Peer::default(), &mut self.kv, self.now);
+        self.server.open(client, Transport::default(), &mut self.kv, self.now);
         self.exchange(client);
     }
 

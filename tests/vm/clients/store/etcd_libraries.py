@@ -61,13 +61,18 @@ def etcd3gw(store: Store) -> None:
     events, cancel = three.watch_prefix("g/", start_revision=int(created["mod_revision"]))
     try:
         # The library expects each message in one chunk, however large.
-        large = b"x" * 100_000
+        large = b"x" * 1_000_000
         two.put("g/2", large, lease)
         same([it.replace("g/1", "old", "new") for it in (one, two)], [True, False])
         same([value for value, _ in three.get_prefix("g/")], [b"new", large])
         same((lease.refresh(), lease.keys()), (60, [b"g/2"]))
         lease.revoke()
         same([next(events)["kv"].get("value") for _ in range(4)], [b"old", large, b"new", None])
+        keys = [f"g/many/{it:0500}" for it in range(400)]
+        for key in keys:
+            one.put(key, "")
+        one.delete_prefix("g/many/")
+        same([next(events)["kv"]["key"].decode() for _ in 2 * keys], 2 * keys)
     finally:
         cancel()
     same(len(one.members()), 3)

@@ -143,6 +143,8 @@ fn everything(etcd: &Etcd, cluster: &Cluster) -> Result<()> {
         source.run(&format!("put a/lock/{name} {name} --lease {}", source.grant(600)?))?;
     }
     etcd.import(cluster, "--dry-run", 0, json!({ "/outcome": "checked", "/written": 2_004 }))?;
+    let revision = cluster.sample::<f64>(cluster.leader(None)?, "coterie_etcd_revision");
+    ensure!(revision.is_err(), "a dry run has ordered the keys");
     ensure!(target.contents("a/")?.is_empty(), "a dry run has written");
     let memory = || cluster.sample::<f64>(cluster.leader(None)?, "coterie_kv_memory_bytes");
     let before = memory()?;
@@ -151,6 +153,9 @@ fn everything(etcd: &Etcd, cluster: &Cluster) -> Result<()> {
     ensure!((0.9..1.05).contains(&share), "the keys take {share} of the estimate");
     ensure!(source.contents("a/")? == target.contents("a/")?, "the copy differs");
     ensure!(target.json(&format!("lease timetolive {unused}"))?["granted-ttl"] == 900, "the TTL");
+    let last = harness::number(&report, "revision")?;
+    let resumed = target.command(&format!("get a/0.0 --rev {}", last + 1_000.0)).output()?;
+    ensure!(program::text(&resumed).contains("compacted"), "a revision of etcd is still to come");
     let queue = target.run("get --prefix a/lock/ --sort-by CREATE --print-value-only")?;
     ensure!(queue == "z\nx\ny\n", "the lock has the queue {queue}");
     etcd.import(cluster, "", 0, json!({ "/keys": 2_004, "/written": 0 })).map(drop)

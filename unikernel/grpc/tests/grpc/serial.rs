@@ -110,12 +110,10 @@ fn a_stream_outlives_its_request_and_has_one_chunk_for_each_message() {
     assert!(!connection.is_input_over(CALL));
     assert!(connection.take_message(CALL).is_some() && connection.is_input_over(CALL));
     connection.send_long(CALL, &field(note::TEXT, "["), 6);
+    connection.keep_together(CALL, &|| r#""a","]","#.len());
     ["a", "]"].iter().for_each(|line| connection.send_part(CALL, &field(note::LINES, line)));
-    assert!(
-        server
-            .talk("")
-            .ends_with(&chunk("{\"result\":{\"text\":\"[\",\"lines\":[\"a\",\"]\"]}}\n"))
-    );
+    let message = r#"{"result":{"text":"[","lines":["a","]"]}"#;
+    assert!(server.talk("").ends_with(&chunk(&format!("{message:91}}}\n"))));
     server.connection.finish(CALL, NO_LEADER);
     let error = r#"{"error":{"grpc_code":14,"http_code":503,"message":"no leader","#;
     assert_eq!(

@@ -37,7 +37,11 @@ impl Difference {
     /// Whether the entries after `index` have changed it.
     fn is_explained(&self, backup: &State, now: &State, index: LogIndex) -> bool {
         match self {
-            Difference::Key(key) => !(1..=index.0).contains(&now.store().version(key).0),
+            Difference::Key(key) => {
+                let store = backup.store();
+                let last = index.0 + store.entry_version().0 - store.applied().0;
+                !(1..=last).contains(&now.store().version(key).0)
+            }
             Difference::Mesh => backup.registry().to_manifest() != now.registry().to_manifest(),
             Difference::Container(name) => {
                 now.schedule().containers().get(name.as_str()).is_none_or(|it| it.is_deleted)
