@@ -5,14 +5,11 @@
 readonly BENCH_PACKAGES=(--package coterie --package bench --package vswitch)
 # Seconds between two reports of progress.
 readonly PROGRESS_EVERY=5
-readonly RUST_MIN=1.95
-# Where scripts/setup puts a compiler that it has got from conda-forge.
-readonly CACHED_RUST=${XDG_CACHE_HOME:-${HOME:-}/.cache}/coterie/rust-$RUST_MIN
 
-# Debian's build comes last: it takes half as long again as those of the Rust project.
+# Debian's build comes last: it is slower than that of rustup.
 compiler_with_source() { # prints the first compiler that has the source of the standard library
     local candidate root
-    for candidate in rustc "$CACHED_RUST/bin/rustc" /usr/bin/rustc; do
+    for candidate in rustc /usr/bin/rustc; do
         root=$("$candidate" --print sysroot 2>/dev/null) || continue
         [ -f "$root/lib/rustlib/src/rust/library/core/Cargo.toml" ] && command -v "$candidate" && return
     done
