@@ -206,6 +206,8 @@ pub const ALL: &[Test] = &[
     full("etcd-differential", 3_600, |world| etcd::program(world, "differential")),
     full("store-overload", 300, |world| etcd::overload(world, "64")),
     full("store-overload-smallest", 300, |world| etcd::overload(world, "32")),
+    full("etcd-abandoned", 900, |world| etcd::program(world, "abandoned")),
+    full("etcd-operations", 240, etcd::key_space::outlasts_operations),
     full("etcdctl", 300, |world| etcd::program(world, "etcdctl")),
     full("etcdctl-locked", 180, etcd::locked),
     full("etcd-libraries", 240, |world| etcd::program(world, "etcd_libraries")),

@@ -10,6 +10,7 @@ use launcher::cluster::client::agent;
 use serde_json::{Value, json};
 
 use crate::leftovers;
+use crate::suite::snapshots::EVERY;
 use crate::suite::{NODES, World};
 
 const SCRIPT: &str = "redis.call('SET', KEYS[1], ARGV[1]) \
@@ -115,5 +116,39 @@ pub fn is_shared(world: &mut World) -> Result<()> {
     for key in ["k/long", "k/short"] {
         ensure!(resp::get(&mut cluster.redis(1)?, key)?.is_none(), "{key} has outlived its lease");
     }
+    Ok(())
+}
+
+/// Revisions that an import has skipped, the history and a lease reach a new member and a restored cluster.
+pub fn outlasts_operations(world: &mut World) -> Result<()> {
+    const SKIPPED: u64 = 5_000_000_000_000;
+    let old = world.boot(&["--append", EVERY])?;
+    call(&old, 1, "kv/compaction", &json!({"revision": SKIPPED, "coterie_skip": true}))?;
+    call(&old, 1, "lease/grant", &json!({"ID": LONG_LEASE, "TTL": 600}))?;
+    let first = json!({"key": encoded("k"), "revision": put(&old, "k", "first", 0)?});
+    (0..700).try_for_each(|_| put(&old, "k", "later", LONG_LEASE).map(drop))?;
+    old.run(&["add"])?;
+    old.run(&["remove", "3"])?;
+    let last = put(&old, "k", "last", LONG_LEASE)?;
+    expect_everywhere(&old, 4, "k", "last")?;
+    let past = call(&old, 4, "kv/range", &first)?;
+    ensure!(
+        past["kvs"][0]["value"] == encoded("first") && past["header"]["revision"] == last,
+        "{past}"
+    );
+    let members = call(&old, 4, "cluster/member/list", &json!({}))?;
+    let ids = members["members"].as_array().into_iter().flatten().map(|it| &it["ID"]);
+    ensure!(ids.eq(&["1", "2", "4"].map(Value::from)), "{members}");
+
+    let (file, new) = (old.folder().join("backup.tar").display().to_string(), world.cluster()?);
+    old.run(&["backup", &file])?;
+    let lost = put(&old, "k", "lost", 0)?;
+    old.run(&["down"])?;
+    new.run(&["restore", &file, "--port-base", &new.port_base.to_string()])?;
+    expect_everywhere(&new, 2, "k", "last")?;
+    let resumed = watch(&new, 2, &lost)?.lines().nth(1).context("the watch has ended")??;
+    ensure!(resumed.contains("compact_revision"), "{resumed}");
+    call(&new, 2, "lease/revoke", &json!({"ID": LONG_LEASE}))?;
+    ensure!(resp::get(&mut new.redis(1)?, "k")?.is_none(), "the key has outlived its lease");
     Ok(())
 }
