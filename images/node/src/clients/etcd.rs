@@ -145,7 +145,8 @@ fn transfer(
     if sent > 0 {
         connection.advance_output(sent);
     } else if taken == 0 {
-        if stack.is_finished(id) {
+        // What follows a watch or a lock on HTTP/1 may never be read.
+        if stack.has_peer_closed(id) {
             connection.handle_end_of_input();
         }
         if connection.is_finished() {

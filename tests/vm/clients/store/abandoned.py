@@ -92,6 +92,8 @@ memory = metric(CLIENT_MEMORY)
 for check in [connections, silence, calls]:
     print(check.__name__, flush=True)
     check()
-    until("all have left", lambda: metric("coterie_etcd_connections") + metric("coterie_etcd_calls_open") == 0)
+    until(
+        "all have left", lambda: metric("coterie_etcd_connections") + metric("coterie_etcd_calls_open") == 0
+    )
     until("the memory is free", lambda: metric(CLIENT_MEMORY) <= memory + 65_536)
     same(gateway(endpoint, "kv/range", key="key/", range_end="key0")["count"], "1")
