@@ -12,7 +12,7 @@ use std::time::Duration;
 use gateway::Forward;
 use node::ETCD_PORT;
 
-use super::process::{self, Role};
+use super::process::{self, Role, Running};
 use super::state::Description;
 use super::{machine, mesh, ports, remote, supervisor};
 use crate::{image, script};
@@ -55,7 +55,10 @@ pub fn address(node: u16) -> Option<SocketAddr> {
 
 /// The base of the nodes that are running.
 fn current_base(description: &Description) -> Option<u16> {
-    let running = process::running(Path::new("."));
+    base_of(description, &process::running(Path::new(".")))
+}
+
+fn base_of(description: &Description, running: &Running) -> Option<u16> {
     let mut nodes = description.node_numbers().filter(|it| running.contains_key(&Role::Node(*it)));
     nodes.find_map(|node| Some(forward(node)?.host_port - node))
 }
@@ -100,15 +103,16 @@ fn restart() -> String {
 ///
 /// # Errors
 /// If the decision cannot be saved.
-pub(super) fn claim(description: &Description, node: u16) -> anyhow::Result<()> {
+pub(super) fn claim(description: &Description, node: u16, running: &Running) -> anyhow::Result<()> {
     // It may not exist.
     let _ = fs::remove_file(record(node));
     if !image::knows_setting(&description.image, SETTING) {
         return Ok(());
     }
     let obstacle = obstacles()?;
-    let current = current_base(description).map(|base| (base, None));
-    let (base, reason) = current.unwrap_or_else(|| choose(description, &obstacle));
+    let current = base_of(description, running);
+    let (base, reason) =
+        current.map_or_else(|| choose(description, &obstacle), |base| (base, None));
     let port = base.saturating_add(node);
     if let Some(reason) = reason {
         eprintln!(
@@ -126,7 +130,8 @@ pub(super) fn claim(description: &Description, node: u16) -> anyhow::Result<()> 
         );
         return Ok(());
     }
-    if description.has_gateway() {
+    // One that forwards such a port already is recent enough.
+    if description.has_gateway() && current.is_none() {
         supervisor::stop_if_outdated()?;
     }
     Ok(fs::write(record(node), port.to_string())?)

@@ -39,7 +39,7 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let _ = fs::remove_file(machine::start_failure(node));
     ports::check(description, node).map_err(|error| record_failure(node, error))?;
     mesh::port::claim(description, node)?;
-    super::etcd_ports::claim(description, node)?;
+    super::etcd_ports::claim(description, node, &running)?;
     supervisor::reload(Some(node))?;
     let tap = network::tap(description, node)?;
     if let Some(tap) = &tap {

@@ -46,8 +46,11 @@ pub fn qemu_name(node: u16) -> String {
     format!("coterie-node-{node}")
 }
 
-/// All processes that run in the folder.
-pub fn running(folder: &Path) -> BTreeMap<Role, Pid> {
+/// The processes of a cluster.
+pub type Running = BTreeMap<Role, Pid>;
+
+/// All processes that run in the folder. That is slow while machines boot.
+pub fn running(folder: &Path) -> Running {
     let Ok(folder) = fs::canonicalize(folder) else { return BTreeMap::new() };
     all_pids().filter_map(|pid| Some((role_of(pid, &folder)?, Pid::from_raw(pid)))).collect()
 }
