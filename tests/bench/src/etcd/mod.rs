@@ -26,6 +26,8 @@ const RESEND_AFTER: Duration = Duration::from_millis(20);
 /// … or after this fraction of the silence so far, because a crowd of puts would delay a slow server.
 const SILENCE_PER_RESEND: u32 = 20;
 const GAP_MAX: Duration = Duration::from_secs(60);
+/// The restart in the turn before has delayed nodes, which lengthens their timeouts for up to this time.
+const RECOVERY: Duration = Duration::from_millis(2 * base::limits::BACKOFF_PERIOD_MS);
 
 struct Plan {
     turns: usize,
@@ -48,11 +50,12 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let stores = &[Store::coterie(&image)?, Store::etcd(&image)?];
     describe(figures, plan, &stores[0])?;
     // These come first, while etcd has little to replay at a restart.
-    for (name, signal, target) in
-        [("gap_killed", Signal::SIGKILL, 15.0), ("gap_frozen", Signal::SIGSTOP, 3.0)]
-    {
+    for (name, signal, rest, target) in [
+        ("gap_killed", Signal::SIGKILL, plan.rest, 15.0),
+        ("gap_frozen", Signal::SIGSTOP, RECOVERY, 3.0),
+    ] {
         eprintln!("measuring {name}, in ms");
-        let gaps = in_turns(stores, plan.failovers, plan.rest, |it| failover_ms(it, signal))?;
+        let gaps = in_turns(stores, plan.failovers, rest, |it| failover_ms(it, signal))?;
         let [own, other] = add(figures, name, ["ms", "ms"], &gaps);
         figures.add(&format!("{name}_times_shorter"), other / own, "x").at_least(target);
     }
@@ -94,7 +97,8 @@ fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
     figures.condition("turns", "the machines of the other cluster are paused");
     let gaps = format!(
         "puts at a follower, another after {RESEND_AFTER:?} or 5 % of the gap; the leader's machine is \
-         killed (the switch sends a notice) or frozen (it does not); medians of {failovers}"
+         killed (the switch sends a notice) or, after a rest of {RECOVERY:?}, frozen (it does not); \
+         medians of {failovers}"
     );
     figures.condition("gaps", gaps);
     Ok(())
