@@ -66,7 +66,15 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     for (name, requests, value, target) in
         [("puts", puts, &[][..], 15.0), ("gets", gets, &VALUE, 10.0)]
     {
-        let turn = |store: &Store| per_second(store, &requests, value, plan.turn);
+        let turn = |store: &Store| {
+            let attempt = || per_second(store, &requests, value, plan.turn);
+            // This load can cost etcd its leader, which is not held against it.
+            if store.is_etcd {
+                wait::retry("a turn without errors", GAP_MAX, attempt)
+            } else {
+                attempt()
+            }
+        };
         eprintln!("measuring {name} per second");
         // To warm up.
         in_turns(stores, 1, Duration::ZERO, turn)?;

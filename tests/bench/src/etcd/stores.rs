@@ -30,7 +30,7 @@ pub(super) fn guest_file(name: &str) -> Result<PathBuf> {
 
 pub(super) struct Store {
     pub(super) cluster: Testbed,
-    is_etcd: bool,
+    pub(super) is_etcd: bool,
 }
 
 impl Store {
