@@ -70,7 +70,10 @@ pub(crate) fn run(folder: &Folder, options: &Options) -> Result<ExitCode> {
     if report.needed_bytes <= memory.max {
         contents.read_leases(&source, report)?;
         report.outcome = match memory.unordered.filter(|_| options.dry_run) {
-            Some(keys) => check_alone(contents, keys as usize, report),
+            Some(keys) => {
+                let freed_bytes = if options.prune && prefix.is_empty() { memory.used } else { 0 };
+                check_alone(contents, keys as usize, freed_bytes, report)
+            }
             None => Keeper::during(target, |keeper| {
                 Import { options, contents, target, keeper, report }.run(&source)
             })?,
@@ -80,8 +83,9 @@ pub(crate) fn run(folder: &Folder, options: &Options) -> Result<ExitCode> {
 }
 
 /// A dry run that does not read the cluster's keys, because that would order them for good.
-fn check_alone(contents: &Contents, keys: usize, report: &mut Report) -> Outcome {
-    report.needed_bytes += contents.leases.len() as u64 * LEASE_COST;
+fn check_alone(contents: &Contents, keys: usize, freed_bytes: u64, report: &mut Report) -> Outcome {
+    let added_bytes = report.needed_bytes + contents.leases.len() as u64 * LEASE_COST;
+    report.needed_bytes = added_bytes.saturating_sub(freed_bytes);
     (report.written, report.unchecked) = (contents.items.len(), keys);
     if report.problems.is_empty() && report.fits() { Outcome::Checked } else { Outcome::Refused }
 }

@@ -164,6 +164,9 @@ impl Report {
         eprintln!("{verdict}");
         if !self.fits() {
             eprintln!("  {} (give the nodes more memory and disk, or use --prefix)", self.memory());
+            if self.unchecked > 0 {
+                eprintln!("  the import needs less if it replaces keys, which were not compared");
+            }
         }
         for (problem, Cases { count, examples }) in &self.problems {
             eprintln!("  {}: {count}\n    {}", problem.text(), examples.join("\n    "));

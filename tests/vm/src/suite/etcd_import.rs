@@ -143,6 +143,9 @@ fn everything(etcd: &Etcd, cluster: &Cluster) -> Result<()> {
         source.run(&format!("put a/lock/{name} {name} --lease {}", source.grant(600)?))?;
     }
     etcd.import(cluster, "--dry-run", 0, json!({ "/outcome": "checked", "/written": 2_004 }))?;
+    cluster.write(1, "pruned", &"x".repeat(1_000_000))?;
+    etcd.import(cluster, "--dry-run --prune", 0, json!({ "/needed_bytes": 0, "/unchecked": 1 }))?;
+    cluster.http(1).request("DELETE", "/v1/kv/pruned", "")?.ok()?;
     let revision = cluster.sample::<f64>(cluster.leader(None)?, "coterie_etcd_revision");
     ensure!(revision.is_err(), "a dry run has ordered the keys");
     ensure!(target.contents("a/")?.is_empty(), "a dry run has written");
