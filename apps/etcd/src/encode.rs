@@ -95,7 +95,7 @@ impl Pair {
     }
 
     /// Without the braces.
-    fn json_bytes(&self) -> usize {
+    pub(crate) fn json_bytes(&self) -> usize {
         let digits = |it: i64| {
             it.unsigned_abs()
                 .checked_ilog10()

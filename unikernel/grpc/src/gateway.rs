@@ -11,7 +11,7 @@ use crate::{CallId, Connection, Method};
 
 pub const JSON: &str = "application/json";
 
-/// The name of a list, and what closes a message.
+/// The name of a field, and what closes a message.
 const CLOSING_MAX_BYTES: usize = 64;
 
 /// What follows the version in the path, if the request is for the gateway.
@@ -47,8 +47,8 @@ impl Connection {
     }
 
     /// Keeps the long message that has just been started in one chunk, because some clients parse each chunk
-    /// of a stream by itself. The rest must be the elements of one list; `json_bytes` tells their length as
-    /// JSON, each with a comma.
+    /// of a stream by itself. The rest must be one field; `json_bytes` tells the length of its content as
+    /// JSON.
     pub fn keep_together(&mut self, call: CallId, json_bytes: &dyn Fn() -> usize) {
         let Some(index) = self.calls.find_open(call).filter(|_| self.wire.is_chunked()) else {
             return;

@@ -125,9 +125,10 @@ impl Observer {
         let [Some(leader), _] = self.queue.survey(machine, self.seen, 0)? else { return Ok(()) };
         let pair = Pair::of(machine, leader);
         if self.told.replace((pair.metadata.created, pair.modified)) != self.told {
-            let mut out = turn.header(self.seen);
+            let mut out = Vec::new();
             pair.write(machine, leader_response::KV, &mut out);
-            turn.send(out);
+            turn.send_after(&turn.header(self.seen), out);
+            turn.connection.keep_together(turn.call.id, &|| pair.json_bytes());
         }
         Ok(())
     }

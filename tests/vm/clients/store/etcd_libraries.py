@@ -1,8 +1,10 @@
 """etcd's client libraries for Python and Node.js, with a client on each node. Arguments select libraries."""
 
 import asyncio
+import json
 import subprocess
 import time
+from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -91,10 +93,29 @@ def etcd3gw(store: Store) -> None:
     same(int(one.get("g-count")[0]), 3 * TURNS)
 
 
+def chunks(store: Store) -> None:
+    """Other streams are read as etcd3gw reads watches. The key is "key"."""
+    address, large = store.endpoints[0], "x" * 200_000
+    client = Etcd3Client(HOST, port_of(address), timeout=TIMEOUT_S)
+    leader = stores.gateway(address, "election/campaign", name="key", value=large, lease=client.lease(60).id)
+    watch = {"create_request": {"key": leader["leader"]["key"], "prev_kv": True}}
+    leaders, events = (
+        client.session.post(f"http://{address}/v3/{path}", json=body, stream=True).iter_content(None)
+        for path, body in [("election/observe", {"name": "a2V5"}), ("watch", watch)]
+    )
+    same(b64decode(json.loads(next(leaders))["result"]["kv"]["value"]).decode(), large)
+    assert json.loads(next(events))["result"]["created"]
+    stores.gateway(address, "election/proclaim", leader=leader["leader"], value=large)
+    stores.gateway(address, "election/resign", leader=leader["leader"])
+    for kind in None, "DELETE":
+        (event,) = json.loads(next(events))["result"]["events"]
+        same((event.get("type"), b64decode(event["prev_kv"]["value"]).decode()), (kind, large))
+
+
 def etcd3(store: Store) -> None:
     subprocess.run(
         ["node", Path(__file__).with_name("etcd3.cjs"), *store.endpoints], check=True, timeout=TIMEOUT_S
     )
 
 
-stores.run_checks([aetcd, etcd3gw, etcd3], stores.under_test())
+stores.run_checks([aetcd, etcd3gw, chunks, etcd3], stores.under_test())
