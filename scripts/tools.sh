@@ -8,10 +8,10 @@ readonly PROGRESS_EVERY=5
 
 # Debian's build comes last: it is slower than that of rustup.
 compiler_with_source() { # prints the first compiler that has the source of the standard library
-    local candidate root
+    local candidate sysroot
     for candidate in rustc /usr/bin/rustc; do
-        root=$("$candidate" --print sysroot 2>/dev/null) || continue
-        [ -f "$root/lib/rustlib/src/rust/library/core/Cargo.toml" ] && command -v "$candidate" && return
+        sysroot=$("$candidate" --print sysroot 2>/dev/null) || continue
+        [ -f "$sysroot/lib/rustlib/src/rust/library/core/Cargo.toml" ] && command -v "$candidate" && return
     done
     return 1
 }
