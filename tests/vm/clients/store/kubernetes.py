@@ -50,7 +50,7 @@ class Server:
             "watch-cache-sizes": "secrets#0",
         }
         words = ["kube-apiserver", *(f"--{name}={value}" for name, value in options.items())]
-        stores.start("kube-apiserver", words, cwd=folder)
+        self.process = stores.start("kube-apiserver", words, cwd=folder)
         until(
             "the API server is ready",
             lambda: self.call("GET", "/readyz") and self.call("GET", NAMESPACE),
@@ -160,4 +160,5 @@ def main() -> None:
         check(server, watcher, lists[watcher.kind])
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -14,7 +14,7 @@ use super::World;
 use super::guest::{BIOS, BLK, BOOTS_WITHIN, SCSI, UEFI, require_uefi};
 use super::lone::IMAGE;
 use super::site::Site;
-use crate::suite::{NODES, SERVER, require_guests};
+use crate::suite::{NODES, SERVER, require, require_guests};
 
 const MODELS: [(&str, &str); 4] = [(BIOS, BLK), (UEFI, SCSI), (BIOS, SCSI), (UEFI, BLK)];
 /// Each value takes several packets.
@@ -238,6 +238,33 @@ fn replace(site: &mut Site) -> Result<()> {
         site.await_health(&[1, 2, 4]).map(drop)
     })?;
     site.expect(&["sh", "4", "ledger append second"], true, "").map(drop)
+}
+
+/// Clients such as Patroni connect to what the member list says, so it must follow a node's address.
+pub fn etcd_clients(world: &mut World) -> Result<()> {
+    require(program::is_installed("etcdctl"), "etcdctl (scripts/setup --clients)")?;
+    let mut site = found(world)?;
+    let value = "x".repeat(VALUE_BYTES);
+    etcdctl(&site, 1, &["put", "key", &value])?;
+    let leader = site.await_health(&NODES)?["leader"].as_u64().context("no leader")?.try_into()?;
+    site.renumber(leader, 20)?;
+    start(&mut site, leader)?;
+    site.await_health(&NODES)?;
+    for node in NODES {
+        let members = etcdctl(&site, node, &["member", "list"])?;
+        let urls = NODES.map(|it| format!("http://{}:2379", site.address(it)));
+        ensure!(urls.iter().all(|url| members.contains(url)), "node {node} lists {members}");
+        etcdctl(&site, node, &["endpoint", "health", "--cluster"])?;
+        etcdctl(&site, node, &["lock", "lock", "true"])?;
+        ensure!(etcdctl(&site, node, &["get", "key"])?.contains(&value), "node {node} lacks it");
+    }
+    Ok(())
+}
+
+fn etcdctl(site: &Site, node: u16, words: &[&str]) -> Result<String> {
+    let endpoint = format!("--endpoints={}:2379", site.address(node));
+    let mut command = Command::new("etcdctl");
+    site.on_laptop(|| program::run(command.env("NO_PROXY", "*").arg(endpoint).args(words)))
 }
 
 /// The backup of a local cluster goes through a pipe into an empty one.
