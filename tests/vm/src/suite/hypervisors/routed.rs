@@ -246,6 +246,10 @@ pub fn etcd_clients(world: &mut World) -> Result<()> {
     let mut site = found(world)?;
     let value = "x".repeat(VALUE_BYTES);
     etcdctl(&site, 1, &["put", "key", &value])?;
+    let mut anonymous = Command::new("etcdctl");
+    anonymous.args(["get", "key", &format!("--endpoints={}:2379", site.address(1))]);
+    let refusal = program::text(&site.on_laptop(|| Ok(anonymous.env("NO_PROXY", "*").output()?))?);
+    ensure!(refusal.contains("user name is empty"), "it needs no user: {refusal}");
     let leader = site.await_health(&NODES)?["leader"].as_u64().context("no leader")?.try_into()?;
     site.renumber(leader, 20)?;
     start(&mut site, leader)?;
@@ -263,8 +267,10 @@ pub fn etcd_clients(world: &mut World) -> Result<()> {
 
 fn etcdctl(site: &Site, node: u16, words: &[&str]) -> Result<String> {
     let endpoint = format!("--endpoints={}:2379", site.address(node));
-    let mut command = Command::new("etcdctl");
-    site.on_laptop(|| program::run(command.env("NO_PROXY", "*").arg(endpoint).args(words)))
+    let line = r#"ETCDCTL_USER="admin:$(cat "$0")" exec etcdctl "$@""#;
+    let mut command = Command::new("sh");
+    command.args(["-c", line, &site.path("export/http-token"), &endpoint]).args(words);
+    site.on_laptop(|| program::run(command.env("NO_PROXY", "*")))
 }
 
 /// The backup of a local cluster goes through a pipe into an empty one.
