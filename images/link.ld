@@ -23,23 +23,8 @@ SECTIONS {
   } :image
   .text.handlers : SUBALIGN(256) { *(.text.*4wasm11interpreter*7Handler3run*) } :image
   .text : {
-    /* For the same reason, these busy functions start a page. */
-    . = ALIGN(4096);
-    *(.text.coterie_mem .text.*GlobalAlloc5alloc .text.*___rust_dealloc .text.*___rust_realloc)
-    *(.text.*4Heap10reallocate .text.*11RawVecInner11finish_growB7_ .text.*5http14head9find_line)
-    . = ALIGN(4096);
-    *(.text.*5http1*7Section4read)
-    . = ALIGN(4096);
-    *(.text.*5http2*10Connection6decode)
-    . = ALIGN(4096);
-    *(.text.*5http24send13encode_fields)
-    /* Loops over every byte or cell of a value. One that crosses a page costs a fifth of the throughput. */
-    . = ALIGN(4096);
-    *(.text.*7smoltcp4wire3tcp*_checksum* .text.*7smoltcp*8checksum4data)
-    *(.text.*12instructions6crc32c .text.*6Crc32c6update)
-    . = ALIGN(4096);
-    *(.text.*5Cells10value_part .text.*5Cells11append_copy .text.*5Cells6append .text.*5Cells4take)
-    *(.text.*5Cells7release .text.*5cells*6Pieces*8Iterator4next)
+    /* For the same reason, link-in-pages writes the order of all other functions into this file. */
+    INCLUDE pages.ld
     *(.text .text.*)
   } :image
   .rodata : { *(.rodata .rodata.*) } :image

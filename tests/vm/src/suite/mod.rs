@@ -307,7 +307,7 @@ pub const ALL: &[Test] = &[
     default("updates", 120, workloads::updates::cannot_hurt),
     default("jobs", 90, workloads::jobs::run_again),
     default("apply", 90, workloads::files::are_applied),
-    default("handler-layout", 30, workloads::layout::handlers_stay_in_pages),
+    default("code-layout", 30, workloads::layout::functions_stay_in_pages),
     full("hangs", 90, workloads::updates::hangs),
     full("spreading", 180, workloads::spreading::by_default),
     full("keep-running", 180, workloads::isolation::without_majority),
