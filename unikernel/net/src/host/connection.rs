@@ -10,7 +10,7 @@ use base::Instant;
 use smoltcp::iface::{SocketHandle, SocketSet, SocketStorage};
 use smoltcp::socket::tcp::{Socket, SocketBuffer, State};
 use smoltcp::time::Duration;
-use smoltcp::wire::IpEndpoint;
+use smoltcp::wire::{IpAddress, IpEndpoint};
 
 use super::buffers::{Buffers, Demand, SMALL_BYTES};
 use super::closing::{Ending, Linger};
@@ -39,6 +39,22 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses that identify a connection on one NIC: the local port and the remote endpoint.
 pub(super) type Key = (u16, IpEndpoint);
+
+/// A [`Key`] as numbers, which are much faster to compare. The remote port is the least significant part.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct PackedKey(u64, u64, u64);
+
+impl From<Key> for PackedKey {
+    #[inline]
+    fn from((port, remote): Key) -> PackedKey {
+        let (version, address) = match remote.addr {
+            IpAddress::Ipv4(address) => (4, address.to_bits().into()),
+            IpAddress::Ipv6(address) => (6, address.to_bits()),
+        };
+        let rest = version << 32 | u64::from(port) << 16 | u64::from(remote.port);
+        PackedKey(address as u64, (address >> 64) as u64, rest)
+    }
+}
 
 /// Progress of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -158,5 +174,27 @@ impl Connection {
         self.phase == Phase::Open
             && self.ending < Ending::Closed
             && (self.has_unread() || is_ending || self.is_full && socket.can_send() && !is_shaking)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn packed_keys_differ_and_those_of_one_peer_are_neighbours() {
+        let addresses = ["10.0.0.1", "10.0.0.2", "::a00:1", "::ffff:a00:1", "fe80::a00:1"];
+        let parties = addresses.into_iter().flat_map(|it| [(it, 1), (it, 2), (it, u16::MAX)]);
+        let keys = parties.map(|(address, port)| {
+            let address = address.parse().expect("it is an address");
+            [0, 1, u16::MAX].map(|remote| PackedKey::from((port, IpEndpoint::new(address, remote))))
+        });
+        let all: BTreeSet<_> = keys.clone().flatten().collect();
+        assert_eq!(all.len(), 45);
+        for keys in keys {
+            assert!(all.range(keys[0]..=keys[2]).eq(&keys));
+        }
     }
 }

@@ -159,7 +159,7 @@ pub struct HostStack {
     /// The time of the last call that was told it.
     now: Instant,
     /// The connections by their addresses.
-    addresses: BTreeMap<connection::Key, ConnectionId>,
+    addresses: BTreeMap<connection::PackedKey, ConnectionId>,
     /// Clients whose handshake is not completed, and dismissed ones, in the order of their arrival.
     unserved: BTreeSet<ConnectionId>,
     /// When connections have to be visited. A timer may be earlier than necessary.
@@ -300,7 +300,7 @@ impl HostStack {
 
     fn remove(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.remove(&id) else { return };
-        self.addresses.remove(&connection.key);
+        self.addresses.remove(&connection.key.into());
         self.stalled.retain(|other| *other != id);
         self.ports[connection.port].connections -= 1;
         self.news.remove(&id);

@@ -11,7 +11,7 @@ use smoltcp::socket::tcp::State;
 use smoltcp::wire::{IpAddress, IpEndpoint};
 
 use super::buffers::tick;
-use super::connection::{Connection, Phase};
+use super::connection::{Connection, PackedKey, Phase};
 use super::{ConnectionId, HostStack};
 use crate::packet;
 
@@ -90,7 +90,7 @@ impl HostStack {
     /// Whether the peer's address has more than so many connections to the same port.
     pub fn has_more_alike(&self, id: ConnectionId, count: usize) -> bool {
         let Some((port, peer)) = self.connections.get(&id).map(|it| it.key) else { return false };
-        let key = |peer_port| (port, IpEndpoint::new(peer.addr, peer_port));
+        let key = |peer_port| PackedKey::from((port, IpEndpoint::new(peer.addr, peer_port)));
         self.addresses.range(key(0)..=key(u16::MAX)).nth(count).is_some()
     }
 
@@ -100,7 +100,7 @@ impl HostStack {
             let port = self.next_local_port;
             self.next_local_port =
                 if port == *EPHEMERAL_PORTS.end() { *EPHEMERAL_PORTS.start() } else { port + 1 };
-            if !self.addresses.contains_key(&(port, remote)) {
+            if !self.addresses.contains_key(&(port, remote).into()) {
                 return Some(port);
             }
         }
@@ -114,7 +114,7 @@ impl HostStack {
         now: Instant,
     ) -> Option<ConnectionId> {
         let key = (segment.port, segment.remote);
-        if let Some(id) = self.addresses.get(&key) {
+        if let Some(id) = self.addresses.get(&key.into()) {
             return Some(*id);
         }
         let (_, listening) = self.ports.split_last()?;
@@ -164,7 +164,7 @@ impl HostStack {
     fn add(&mut self, mut connection: Connection) -> ConnectionId {
         let id = ConnectionId(self.next_connection);
         self.next_connection += 1;
-        self.addresses.insert(connection.key, id);
+        self.addresses.insert(connection.key.into(), id);
         self.ports[connection.port].connections += 1;
         self.count_initial_buffers(id, &mut connection);
         self.connections.insert(id, Box::new(connection));

@@ -18,7 +18,7 @@ impl HostStack {
     pub(super) fn note_too_big(&mut self) {
         let report = self.device.received.front().and_then(|frame| parse(frame));
         let Some((key, sequence, mtu)) = report else { return };
-        let Some(&id) = self.addresses.get(&key) else { return };
+        let Some(&id) = self.addresses.get(&key.into()) else { return };
         if let Some(connection) = self.connections.get_mut(&id) {
             // A forged report could otherwise make the connection crawl.
             connection.shorten_segments(sequence, mtu.max(IPV4_MTU_MIN) - HEADERS_BYTES);

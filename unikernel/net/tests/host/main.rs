@@ -1,6 +1,7 @@
 //! The TCP/IP stack with a plain smoltcp client, over a wire in memory.
 
 mod buffers;
+mod checksums;
 mod datagrams;
 mod ends;
 mod half_close;
