@@ -189,15 +189,17 @@ impl KvMachine {
         };
         let cells = self.keyspace.cells();
         let cost_of = |item| cost(cells.key_bytes(item), cells.value_bytes(item));
-        let (mut grown, mut freed) = (0, removed.map_or(0, cost_of));
-        for (key, value_bytes) in items {
-            grown += cost(key.len(), *value_bytes);
-            freed += self.visible(key).map_or(0, cost_of);
-        }
+        let grown: usize = items.iter().map(|(key, bytes)| cost(key.len(), *bytes)).sum();
         let (used, limit) = match is_first_release {
             true => (self.first_release_bytes(), limits::KV_FIRST_RELEASE_MAX_BYTES),
             false => (self.keyspace.data_cells(), self.data_cells_max()),
         };
+        // Only a nearly full store needs to look the keys up.
+        if used + grown <= limit {
+            return true;
+        }
+        let replaced = items.iter().filter_map(|(key, _)| self.visible(key));
+        let freed: usize = replaced.chain(removed).map(cost_of).sum();
         grown <= freed || used + (grown - freed) <= limit
     }
 
