@@ -41,7 +41,9 @@ use origin::Origin;
 use plan::Plan;
 use tool::Tool;
 
-const NOT_LOCKED: &str = "Whoever reaches a node can use the cluster, until 'secure' locks it.";
+/// Whether HTTP and etcd clients need a user depends on `--http`.
+const NOT_LOCKED: &str =
+    "Whoever reaches a node can use the cluster with a Redis client, until 'secure' locks it.";
 
 /// The arguments of `export`.
 #[derive(Debug, clap::Args)]
