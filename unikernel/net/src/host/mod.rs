@@ -184,7 +184,9 @@ pub struct HostStack {
 
 impl fmt::Debug for HostStack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HostStack").field("connections", &self.addresses).finish_non_exhaustive()
+        let key_of = |id| self.connections.get(id).map(|it| (id, it.key));
+        let keys = Vec::from_iter(self.addresses.values().filter_map(key_of));
+        f.debug_struct("HostStack").field("connections", &keys).finish_non_exhaustive()
     }
 }
 
