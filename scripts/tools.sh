@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # Shared by the scripts that build or run the tools and images. They set COTERIE_ROOT.
+# shellcheck disable=SC2153 # That is no misspelling of COTERIE_TOOL.
 
 # Cargo chooses the features of dependencies by the packages that are named, so these are always built together.
 readonly BENCH_PACKAGES=(--package coterie --package bench --package vswitch)
@@ -110,9 +111,9 @@ boots_own_image() { # boots_own_image ARGUMENT...: whether this call of scripts/
 }
 
 ensure_program() { # ensure_program PROGRAM ARGUMENT...: builds it with these for build_tools, unless it is current
-    local sources=(Cargo.toml Cargo.lock apps drivers images scripts unikernel)
-    [ "${1##*/}" != bench ] || sources+=(tests/bench tests/harness)
-    is_current "$1" "${sources[@]}" && return
+    local inputs=(Cargo.toml Cargo.lock apps drivers images scripts unikernel)
+    [ "${1##*/}" != bench ] || inputs+=(tests/bench tests/harness)
+    is_current "$1" "${inputs[@]}" && return
     local what='the tools'
     [ "$3" -eq 0 ] || what+=' and the image'
     (stamped "$1" with_progress "$what" build_tools "${@:2}")

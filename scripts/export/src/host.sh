@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs and controls the part of a Coterie cluster that host.conf describes. Written by 'coterie export'.
+# shellcheck disable=SC2154 # host.conf sets the variables.
 set -euo pipefail
 
 usage() {
@@ -300,7 +301,7 @@ plug() { # plug NODE: creates the TAP devices of its NICs
 }
 
 run() { # run NODE QEMU...: what units and jobs call. Runs a machine without privileges, and exits like it
-    local node=$1 machine result=0 is_stopping= sandbox=()
+    local node=$1 machine result=0 is_stopping='' sandbox=()
     cd "$folder"
     exec 9>"node-$node.lock"
     flock --nonblock 9 || fail "node $node is already running"
@@ -326,7 +327,7 @@ run() { # run NODE QEMU...: what units and jobs call. Runs a machine without pri
 
 check_node() {
     [ "$tool" != kubevirt ] || fail "KubeVirt controls the machines; use virtctl"
-    [[ $1 =~ ^[0-9]+$ ]] && contains "$1" "${nodes[@]}" || fail "no node '$1' here; host $host has: ${nodes[*]}"
+    { [[ $1 =~ ^[0-9]+$ ]] && contains "$1" "${nodes[@]}"; } || fail "no node '$1' here; host $host has: ${nodes[*]}"
 }
 
 each() { # each FUNCTION [NODE]
