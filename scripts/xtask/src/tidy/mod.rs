@@ -15,7 +15,9 @@
 //! | `links` | do links between documents lead somewhere? |
 //! | `reference` | does the manual describe every setting, command, route and metric? |
 //! | `examples` | do the commands exist that documents show? |
+//! | `doctests` | are the examples in comments, and the lessons of the manual, those that are tested? |
 
+mod doctests;
 mod examples;
 mod habits;
 mod layers;
@@ -78,6 +80,7 @@ fn check(tree: &Tree) -> anyhow::Result<Vec<Finding>> {
     links::check(tree, &mut findings);
     reference::check(tree, &mut findings);
     examples::check(tree, &mut findings);
+    doctests::check(tree, &manifests, &mut findings);
     findings.sort();
     Ok(findings)
 }

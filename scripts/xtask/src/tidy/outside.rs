@@ -80,7 +80,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("tar", "backup oci"),
     ("tinywasm", "interpreters"),
     ("tokio", "campaign"),
-    ("toml", "configfile coterie xtask"),
+    ("toml", "bench configfile coterie xtask"),
     ("ureq", "launcher coterie harness vm"),
     ("vhost", "vswitch fuzz"),
     ("vm-memory", "vswitch fuzz vm"),

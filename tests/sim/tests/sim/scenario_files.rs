@@ -23,7 +23,6 @@ fn play(text: &str, seed: u64, bug: Option<Bug>) -> String {
 fn the_lessons_do_not_depend_on_the_seed() {
     for text in [SPLIT_VOTE, STALE_LEADER, FIGURE_8] {
         (0..10).for_each(|seed| assert_eq!(play(text, seed, None), ""));
-        assert!(include_str!("../../../../docs/simulator.md").contains(text));
     }
 }
 
