@@ -7,6 +7,18 @@ readonly BENCH_PACKAGES=(--package coterie --package bench --package vswitch)
 # Seconds between two reports of progress.
 readonly PROGRESS_EVERY=5
 
+# The images use unstable features of the compiler, which any later version may change.
+# shellcheck disable=SC2034 # scripts/image and scripts/setup use them.
+readonly RUST_MIN=1.95 RUST_TESTED_MAX=1.96
+
+version_at_least() { # version_at_least HAVE WANTED
+    [ "$(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1)" = "$2" ]
+}
+
+rustc_version() { # rustc_version RUSTC: prints a version such as 1.95.0, or nothing if it does not run
+    "$1" --version 2>/dev/null | awk '{ print $2 }'
+}
+
 # Debian's build comes last: it is slower than that of rustup.
 compiler_with_source() { # prints the first compiler that has the source of the standard library
     local candidate sysroot
@@ -137,7 +149,8 @@ run_tool() { # run_tool TOOL ARGUMENT...: builds the tool if necessary, unless o
         export COTERIE_TOOLS=${program%/*}
     else
         program=${COTERIE_TOOLS:-$COTERIE_ROOT/target/tools}/coterie
-        if boots_own_image "$@"; then with_image=1; fi
+        # Whoever has tools but no image has only booted others. The program builds it if a cluster needs it.
+        if boots_own_image "$@" && [[ ! -f $program || -f $COTERIE_ROOT/target/coterie-node ]]; then with_image=1; fi
         [ -n "${COTERIE_TOOLS:-}" ] || ensure_program "$program" tools "$with_image" --package coterie
     fi
     # Messages suggest commands as the user would type them.
