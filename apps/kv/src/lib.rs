@@ -27,7 +27,7 @@ mod mutant;
 pub mod resp;
 pub mod service;
 
-pub use collections::order;
+pub use collections::{Reading, order};
 pub use command::{Command, CommandError};
 pub use connection::Connection;
 pub use machine::KvMachine;

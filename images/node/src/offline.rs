@@ -1,6 +1,7 @@
 //! The replicated state outside of a running node, for programs that read and write disks. The image does not
 //! use this module.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 
@@ -16,7 +17,7 @@ use telemetry::Probe;
 use crate::hardware::Hardware;
 use crate::machines::{Destination, as_etcd};
 use crate::memory::MemoryPlan;
-use crate::services::{Services, VERSION};
+use crate::services::{SERVICES, Services, VERSION};
 use crate::settings::Settings;
 
 /// State machines do not depend on the node that runs them, so any node will do.
@@ -34,12 +35,20 @@ pub fn data_bytes_on_disk(snapshot_max_bytes: u64) -> u64 {
     kv::machine::supported_settings(VERSION, u64::MAX, snapshot_max_bytes).store_bytes
 }
 
+/// The names of the services that have a replicated state machine.
+pub fn state_machines() -> impl Iterator<Item = &'static str> {
+    SERVICES.iter().filter(|service| service.machine.is_some()).map(|service| service.name)
+}
+
 /// The store and the state machines of all services, which take a snapshot and entries as in a node.
 #[derive(Debug)]
 pub struct Replay {
     machine: KvMachine,
     services: Services,
     assembler: Assembler,
+    /// The state machines that the snapshot or an entry has named. This program may have further ones, which
+    /// the image of the cluster would refuse.
+    seen: BTreeSet<u16>,
 }
 
 impl Replay {
@@ -69,7 +78,7 @@ impl Replay {
         let services = hardware
             .start_services(&settings, &memory, &probe, &mut Prng::new(0))
             .map_err(|stop| format!("{stop:?}"))?;
-        Ok(Replay { machine, services, assembler: Assembler::default() })
+        Ok(Replay { machine, services, assembler: Assembler::default(), seen: BTreeSet::new() })
     }
 
     /// Restores the next part of a snapshot, before any entry is applied.
@@ -91,6 +100,7 @@ impl Replay {
         self.restore(&[])?;
         let restored = self.machine.finish_restore()?;
         check_version(self.machine.settings())?;
+        self.seen.extend(restored.states.iter().map(|(id, _)| *id));
         self.services.restore(restored.states)?;
         self.machine.set_ceiling(self.services.store_bytes_max());
         self.machine.set_policy(self.services.security().policy.clone());
@@ -144,6 +154,7 @@ impl Replay {
         id: StateMachineId,
         command: &Bytes,
     ) -> Result<Outcome, String> {
+        self.seen.insert(id.0);
         let (mut is_known, store_bytes) = (true, self.machine.memory_bytes() as u64);
         let clock_offset_ms = self.machine.sessions().clock_offset_ms();
         let applied = self.machine.apply_named(index, command, |clock_ms, index, command| {
@@ -169,7 +180,9 @@ impl Replay {
     /// If a state is too large.
     pub fn finish(mut self) -> Result<(KvMachine, States), String> {
         let states = self.services.save(self.machine.settings().version);
-        Ok((self.machine, states.map_err(|error| error.to_string())?))
+        let mut states = states.map_err(|error| error.to_string())?;
+        states.retain(|(id, _)| self.seen.contains(id));
+        Ok((self.machine, states))
     }
 }
 

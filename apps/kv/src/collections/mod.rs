@@ -7,6 +7,7 @@ mod hash;
 mod list;
 mod packed;
 mod ranges;
+mod readings;
 mod sorted_set;
 
 use alloc::vec::Vec;
@@ -21,6 +22,7 @@ use crate::machine::Event;
 use crate::resp::{Reply, parse_u64};
 use packed::Packed;
 pub use packed::{ELEMENTS_MAX, order};
+pub use readings::{Reading, readings};
 
 /// `HSCAN` and `ZSCAN` may compare each byte of a collection with the pattern this often.
 const PATTERN_STEPS_PER_BYTE: u64 = 4;

@@ -2,16 +2,31 @@
 
 use alloc::vec::Vec;
 
+use keyspace::Kind;
+
 use super::KvMachine;
+use crate::collections::{Reading, readings};
+use crate::command::CommandError;
 
 impl KvMachine {
     /// Copies of all keys with their values, including expired ones that are not removed yet.
     pub fn items(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        self.typed_items().map(|(_, key, value)| (key, value))
+    }
+
+    /// For each of the [items](Self::items), the commands with which a client can check it. An error means
+    /// that a collection is malformed.
+    pub fn readings(&self) -> impl Iterator<Item = Result<Vec<Reading>, CommandError>> {
+        self.typed_items().map(|(kind, key, value)| readings(kind, &key.into(), value.into()))
+    }
+
+    fn typed_items(&self) -> impl Iterator<Item = (Kind, Vec<u8>, Vec<u8>)> {
         let cells = self.keyspace.cells();
         let items = self.keyspace.table().used().flat_map(|bucket| self.keyspace.items(bucket));
         items.map(|item| {
-            let [key, value] = [cells.key(item), cells.value(item)];
-            (key.collect::<Vec<_>>().concat(), value.collect::<Vec<_>>().concat())
+            let [key, value] =
+                [cells.key(item), cells.value(item)].map(|it| it.collect::<Vec<_>>().concat());
+            (cells.kind(item), key, value)
         })
     }
 

@@ -25,6 +25,8 @@ pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const SHELL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
+/// The largest value, with the framing of all its elements if it is a collection.
+const REPLY_MAX_BYTES: usize = 2 * limits::VALUE_MAX_BYTES;
 
 /// The start of the reply of a locked cluster to a Redis client without TLS, after its code …
 const LOCKED_REPLY: &str = "this cluster is locked";
@@ -34,7 +36,8 @@ const LOCKED_FIELD: &str = "coterie-clients";
 /// Whether the node serves reads, which needs a majority.
 pub fn serves(description: &Description, node: u16, timeout: Duration) -> bool {
     let read = || {
-        values(description.resp(node), &[b"coterie:ready"], timeout).map_err(|it| it.to_string())
+        let command: &[&str] = &["GET", "coterie:ready"];
+        replies(description.resp(node), &[command], timeout).map_err(|it| it.to_string())
     };
     let is_locked = |error: &str| error.contains(LOCKED_REPLY) && trust::repair();
     match read().or_else(|error| if is_locked(&error) { read() } else { Err(error) }) {
@@ -46,38 +49,41 @@ pub fn serves(description: &Description, node: u16, timeout: Duration) -> bool {
     }
 }
 
-/// Reads keys through the Redis port of a node, in one pipeline. A client library would be a quarter of the
-/// crates of this program.
+/// Sends commands to the Redis port of a node, in one pipeline, and returns their replies in RESP2. A client
+/// library would be a quarter of the crates of this program.
 ///
 /// # Errors
-/// If the node refuses one, or is silent for `timeout`.
-pub(super) fn values(
+/// If the node refuses one, or is silent for `timeout`. `WRONGTYPE` is a reply: it describes the key.
+pub(super) fn replies(
     address: SocketAddr,
-    keys: &[&[u8]],
+    commands: &[&[impl AsRef<[u8]>]],
     timeout: Duration,
-) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
+) -> anyhow::Result<Vec<Vec<u8>>> {
     let stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
     match trust::anchors() {
-        anchors if anchors.is_empty() => ask_for_values(stream, keys),
-        anchors => ask_for_values(Encrypted::connect(stream, anchors)?, keys),
+        anchors if anchors.is_empty() => pipeline(stream, commands),
+        anchors => pipeline(Encrypted::connect(stream, anchors)?, commands),
     }
 }
 
-fn ask_for_values(
+fn pipeline(
     mut stream: impl Read + Write,
-    keys: &[&[u8]],
-) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
-    let (token, mut commands) = (token::current(), Vec::new());
+    commands: &[&[impl AsRef<[u8]>]],
+) -> anyhow::Result<Vec<Vec<u8>>> {
+    let (token, mut request) = (token::current(), Vec::new());
     if let Some(token) = &token {
-        write!(commands, "AUTH {token}\r\n")?;
+        write!(request, "AUTH {token}\r\n")?;
     }
-    for key in keys {
-        write!(commands, "*2\r\n$3\r\nGET\r\n${}\r\n", key.len())?;
-        commands.extend([key, &b"\r\n"[..]].concat());
+    for words in commands {
+        write!(request, "*{}\r\n", words.len())?;
+        for word in words.iter().map(AsRef::as_ref) {
+            write!(request, "${}\r\n", word.len())?;
+            request.extend([word, b"\r\n"].concat());
+        }
     }
-    stream.write_all(&commands)?;
+    stream.write_all(&request)?;
     let (mut replies, mut login) = (BufReader::new(stream), String::new());
     if token.is_some() {
         // If that has failed, the user default may still read.
@@ -88,24 +94,31 @@ fn ask_for_values(
             login.trim_start_matches('-').trim_end()
         );
     }
-    keys.iter().map(|_| read_value(&mut replies)).collect()
+    commands.iter().map(|_| read_reply(&mut replies)).collect()
 }
 
-/// Reads the reply to a `GET`.
-fn read_value(replies: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
-    let mut line = String::new();
-    replies.by_ref().take(REPLY_LINE_MAX_BYTES).read_line(&mut line)?;
-    let line = line.strip_suffix("\r\n").context("the node has closed the connection")?;
-    if line == "$-1" {
-        return Ok(None);
+/// Reads a string, a nil, an array of these, or `WRONGTYPE`.
+fn read_reply(replies: &mut impl BufRead) -> anyhow::Result<Vec<u8>> {
+    let (mut reply, mut values_left) = (Vec::new(), 1);
+    while values_left > 0 {
+        values_left -= 1;
+        let mut line = String::new();
+        replies.by_ref().take(REPLY_LINE_MAX_BYTES).read_line(&mut line)?;
+        reply.extend(line.bytes());
+        let line = line.strip_suffix("\r\n").context("the node has closed the connection")?;
+        let room = REPLY_MAX_BYTES.saturating_sub(reply.len());
+        let length = |kind| line.strip_prefix(kind)?.parse::<usize>().ok().filter(|it| *it < room);
+        if let Some(count) = length('*') {
+            values_left += count;
+        } else if let Some(bytes) = length('$') {
+            let start = reply.len();
+            reply.resize(start + bytes + 2, 0);
+            replies.read_exact(&mut reply[start..])?;
+        } else if line != "$-1" && !line.starts_with("-WRONGTYPE") {
+            anyhow::bail!("{}", line.trim_start_matches('-'));
+        }
     }
-    let length = line.strip_prefix('$').and_then(|length| length.parse::<usize>().ok());
-    let length = length.filter(|length| *length <= limits::VALUE_MAX_BYTES);
-    let length = length.with_context(|| line.trim_start_matches('-').to_string())?;
-    let mut value = vec![0; length + 2];
-    replies.read_exact(&mut value)?;
-    value.truncate(length);
-    Ok(Some(value))
+    Ok(reply)
 }
 
 /// Gets a JSON document from the HTTP port of a node.
@@ -257,13 +270,23 @@ mod tests {
 
     #[test]
     fn replies_are_values_or_errors() {
-        let mut replies = &b"$4\r\na\r\nb\r\n$-1\r\n$0\r\n\r\n-CLUSTERDOWN no leader\r\n"[..];
-        assert_eq!(read_value(&mut replies).unwrap().unwrap(), b"a\r\nb");
-        assert_eq!(read_value(&mut replies).unwrap(), None);
-        assert_eq!(read_value(&mut replies).unwrap().unwrap(), b"");
-        assert_eq!(read_value(&mut replies).unwrap_err().to_string(), "CLUSTERDOWN no leader");
-        for wrong in ["", "$3", "$3\r\nab", "$-2\r\n", "$99999999999\r\n", ":1\r\n"] {
-            assert!(read_value(&mut wrong.as_bytes()).is_err(), "{wrong}");
+        let valid = [
+            "$4\r\na\r\nb\r\n",
+            "$-1\r\n",
+            "$0\r\n\r\n",
+            "*2\r\n$1\r\na\r\n$-1\r\n",
+            "-WRONGTYPE no\r\n",
+        ];
+        let all = valid.concat() + "-CLUSTERDOWN no leader\r\n";
+        let mut replies = all.as_bytes();
+        for reply in valid {
+            assert_eq!(read_reply(&mut replies).unwrap(), reply.as_bytes());
+        }
+        assert_eq!(read_reply(&mut replies).unwrap_err().to_string(), "CLUSTERDOWN no leader");
+        for wrong in
+            ["", "$3", "$3\r\nab", "$-2\r\n", "$99999999999\r\n", ":1\r\n", "*2\r\n$-1\r\n"]
+        {
+            assert!(read_reply(&mut wrong.as_bytes()).is_err(), "{wrong}");
         }
     }
 }

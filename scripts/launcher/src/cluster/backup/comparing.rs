@@ -17,8 +17,9 @@ use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::state::Description;
 use crate::cluster::{client, remote};
 
-/// A request has at most so many keys, and ends after this many bytes.
-const BATCH: (usize, usize) = (500, 1 << 20);
+/// A pipeline ends after this many commands, or once its keys and replies have this many bytes.
+const BATCH_COMMANDS: usize = 500;
+const BATCH_BYTES: usize = 1 << 20;
 /// How long a node may fail to answer, for example during an election.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -95,23 +96,28 @@ pub(super) fn compare(
 
 /// The nodes take turns.
 fn compare_keys(description: &Description, state: &State) -> anyhow::Result<Vec<Difference>> {
-    let (mut items, mut differences) = (state.store().items().peekable(), Vec::new());
+    let (mut items, mut differences) = (state.store().readings(), Vec::new());
     let nodes: Vec<_> = description.node_numbers().collect();
     for node in nodes.iter().cycle() {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while let Some((key, value)) = items.next_if(|_| batch.len() < BATCH.0 && bytes < BATCH.1) {
-            bytes += key.len() + value.len();
-            batch.push((key, value));
+        while batch.len() < BATCH_COMMANDS
+            && bytes < BATCH_BYTES
+            && let Some(readings) = items.next()
+        {
+            let readings = readings.ok().context("a collection in the backup is malformed")?;
+            bytes += readings.iter().map(|it| it.key().len() + it.reply.len()).sum::<usize>();
+            batch.extend(readings);
         }
         if batch.is_empty() {
             break;
         }
-        let keys: Vec<&[u8]> = batch.iter().map(|(key, _)| &key[..]).collect();
-        let found = retry(|| client::values(description.resp(*node), &keys, TIMEOUT))
+        let commands: Vec<_> = batch.iter().map(|reading| &reading.words[..]).collect();
+        let found = retry(|| client::replies(description.resp(*node), &commands, TIMEOUT))
             .with_context(|| format!("node {node}"))?;
-        let differing =
-            batch.into_iter().zip(found).filter(|((_, it), found)| found.as_ref() != Some(it));
-        differences.extend(differing.map(|((key, _), _)| Difference::Key(key)));
+        let differing = batch.iter().zip(found).filter(|(reading, found)| reading.reply != *found);
+        let mut keys: Vec<_> = differing.map(|(reading, _)| reading.key()).collect();
+        keys.dedup();
+        differences.extend(keys.into_iter().map(|key| Difference::Key(key.into())));
         files::advance(bytes)?;
     }
     Ok(differences)

@@ -184,9 +184,9 @@ pub(super) fn create(
     fs::remove_file(OWNS_DISKS)?;
     comparing::compare(&description, backup, index).with_context(|| {
         format!(
-            "cluster '{}' runs, but is not verified; delete it with '{}'",
+            "cluster '{}' runs with the restored data, but is not verified; keep the backup, and see '{}'",
             folder.name(),
-            script::on_this_cluster("down --wipe")
+            script::on_this_cluster("status")
         )
     })?;
     Ok(Restored { description, folder: folder.path().to_owned(), warnings })
