@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use acl::Grant;
+use acl::{Caller, Grant};
 use base::{Duration, Instant};
 use bytes::Bytes;
 use etcdapi::Method;
@@ -22,7 +22,14 @@ const SHORT_REPLY_BYTES: usize = EXPECTED_MAX_BYTES / base::limits::KV_WRITES_IN
 /// The numbers of tickets. That of a write is increased by the expected length of its reply.
 const READ: u64 = 0;
 const ORDER: u64 = 1;
-const WRITE: u64 = 2;
+const RESIGN: u64 = 2;
+const WRITE: u64 = 3;
+
+/// A request that takes a call which has failed out of the queue of a lock or an election.
+struct Resignation {
+    call: u64,
+    request: Vec<u8>,
+}
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -42,6 +49,9 @@ pub(super) struct Log {
     is_ordering: bool,
     /// When the last step of that has ended, and how.
     pub(super) ordered: (Instant, Option<Error>),
+    /// Resignations that wait for room or for their next attempt, and those that wait for the log.
+    unsent: VecDeque<Resignation>,
+    sent: Vec<Resignation>,
 }
 
 impl Log {
@@ -58,20 +68,54 @@ impl Log {
         if reply_bytes > SHORT_REPLY_BYTES && self.expected_bytes >= EXPECTED_MAX_BYTES {
             return false;
         }
+        let is_submitted = self.submit(kv, Ticket { stream: STREAMS | call, number }, command, now);
+        if is_submitted {
+            self.expected_bytes += reply_bytes;
+        }
+        is_submitted
+    }
+
+    /// Returns whether there was room.
+    fn submit(
+        &mut self,
+        kv: &mut KvService,
+        ticket: Ticket<u64>,
+        (grant, method, request): (Grant, Method, &[u8]),
+        now: Instant,
+    ) -> bool {
         if !self.is_busy {
-            let (ticket, draft) = (
-                Ticket { stream: STREAMS | call, number },
-                store::draft(command.0, command.1, command.2),
-            );
+            let draft = store::draft(grant, method, request);
             self.is_busy =
                 kv.propose(now, |log| log.submit_command(self.prefix, ticket, draft, now)).is_err();
         }
         if self.is_busy {
             self.retry_soon(now);
-        } else {
-            self.expected_bytes += reply_bytes;
         }
         !self.is_busy
+    }
+
+    /// Submits a `Resign` for a call that has failed, and repeats it until the log has answered. Otherwise
+    /// the call's key would block the others until its lease ends.
+    pub(super) fn resign(&mut self, kv: &mut KvService, call: u64, request: Vec<u8>, now: Instant) {
+        self.unsent.push_back(Resignation { call, request });
+        self.send_resignations(kv, now);
+    }
+
+    pub(super) fn send_resignations(&mut self, kv: &mut KvService, now: Instant) {
+        while let Some(resignation) = self.unsent.pop_front() {
+            let ticket = Ticket { stream: STREAMS | resignation.call, number: RESIGN };
+            // The call may have failed because its user has lost the right to this.
+            let command = (Caller::SYSTEM.grant, Method::Resign, &resignation.request[..]);
+            if !self.submit(kv, ticket, command, now) {
+                return self.unsent.push_front(resignation);
+            }
+            self.sent.push(resignation);
+        }
+    }
+
+    /// The number of calls that have failed and still have their place in a queue.
+    pub(super) fn resignations(&self) -> usize {
+        self.unsent.len() + self.sent.len()
     }
 
     /// Has the keys ordered, step by step.
@@ -114,6 +158,7 @@ impl Log {
         now: Instant,
         tell: &mut dyn FnMut(u64, Result<Bytes, Error>),
     ) {
+        let has_failed = matches!(completion, Completion::Failed(_));
         let result = match completion {
             Completion::Applied(reply) => Ok(reply),
             Completion::Readable => Ok(Bytes::new()),
@@ -133,6 +178,14 @@ impl Log {
                 let at = self.reads.iter().position(|calls| calls[0] == call);
                 for call in at.and_then(|at| self.reads.remove(at)).unwrap_or_default() {
                     tell(call, result.clone());
+                }
+            }
+            RESIGN => {
+                let at = self.sent.iter().position(|resignation| resignation.call == call);
+                let resignation = at.map(|at| self.sent.swap_remove(at));
+                if has_failed {
+                    self.unsent.extend(resignation);
+                    self.retry_at = Some(now + RETRY_AFTER);
                 }
             }
             ORDER => {

@@ -21,7 +21,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
-use acl::{Caller, Transport};
+use acl::Transport;
 use base::{Duration, IdMap, Instant, limits};
 use etcdapi::{METHODS, Method};
 use kv::service::ClientId;
@@ -193,7 +193,8 @@ impl Server {
 
     /// The statistics.
     pub fn counts(&self) -> Counts {
-        let (connections, open_calls) = (self.clients.len(), self.calls.all.len());
+        let connections = self.clients.len();
+        let open_calls = self.calls.all.len() + self.log.resignations();
         Counts { connections, open_calls, calls: self.calls.begun, failed: self.failed }
     }
 
@@ -216,7 +217,11 @@ impl Server {
         work > 0
     }
 
-    fn wake_calls(&mut self, kv: &KvService, facts: &Facts, now: Instant) {
+    fn wake_calls(&mut self, kv: &mut KvService, facts: &Facts, now: Instant) {
+        let parked = self.log.unpark(now);
+        if parked.is_some() {
+            self.log.send_resignations(kv, now);
+        }
         let (machine, calls) = (kv.machine(), &mut self.calls);
         self.cut_off_at =
             facts.leader.is_none().then(|| self.cut_off_at.unwrap_or(now + LEADERLESS_MAX));
@@ -238,7 +243,7 @@ impl Server {
                 true
             });
         }
-        if let Some(parked) = self.log.unpark(now) {
+        if let Some(parked) = parked {
             for number in parked {
                 calls.wake(number).into_iter().for_each(|call| call.basics.is_parked = false);
             }
@@ -367,11 +372,8 @@ impl Server {
             (_, Wait::Pending) if is_joining => return self.suspend(call, false),
             _ => None,
         };
-        let Some(request) = request else { return };
-        // The call may have failed because its user has lost the right to this.
-        if !self.log.write(kv, number, (Caller::SYSTEM.grant, Method::Resign, &request), 0, now) {
-            self.log.park(number, now);
-            self.suspend(call, false);
+        if let Some(request) = request {
+            self.log.resign(kv, number, request, now);
         }
     }
 }

@@ -101,16 +101,20 @@ fn a_call_that_is_given_up_does_not_release_the_lock_of_the_next_attempt() {
 
 #[test]
 fn a_call_that_fails_without_a_leader_leaves_the_queue_later() {
-    let mut node = with_leases();
-    node.ok(Lock, lock(1));
-    let call = node.open(Lock, lock(2));
-    node.run();
-    node.set_leader(false);
-    node.cancel(call);
-    node.wait(2_000);
-    node.set_leader(true);
-    node.wait(500);
-    assert_eq!(node.redis("KEYS *"), "*1 $3 a/1");
+    // A write fails after 2,650 ms without a leader.
+    for outage_ms in [2_000, 3_000, 20_000] {
+        let mut node = with_leases();
+        node.ok(Lock, lock(1));
+        let call = node.open(Lock, lock(2));
+        node.run();
+        node.set_leader(false);
+        node.cancel(call);
+        node.wait(outage_ms);
+        node.set_leader(true);
+        node.wait(500);
+        assert_eq!(node.redis("KEYS *"), "*1 $3 a/1", "after {outage_ms} ms");
+        assert_eq!(node.server.counts().open_calls, 0);
+    }
 }
 
 #[test]
