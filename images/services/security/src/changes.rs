@@ -2,6 +2,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use acl::{Login, Rule};
 use base::{Instant, NodeId};
@@ -121,7 +122,9 @@ fn read_certificate(pem: &[u8]) -> Result<(Vec<Certificate>, Key), Invalid> {
 }
 
 fn check_certificate(certificate: &OwnCertificate, unix_seconds: u64) -> Result<(), &'static str> {
-    let is_valid = |it: &Certificate| it.validity().is_some_and(|it| it.contains(&unix_seconds));
+    let is_valid = |it: &Certificate| {
+        it.validity().is_some_and(|validity| is_current(&validity, unix_seconds))
+    };
     if certificate.hosts().next().is_none() {
         Err("the certificate has no DNS name among its subject's alternative names")
     } else if !certificate.chain.iter().all(is_valid) {
@@ -129,6 +132,14 @@ fn check_certificate(certificate: &OwnCertificate, unix_seconds: u64) -> Result<
     } else {
         Ok(())
     }
+}
+
+/// A certificate that was made a moment ago begins after the cluster's date, which comes from clocks that
+/// show whole seconds and need not agree with the issuer's.
+fn is_current(validity: &RangeInclusive<u64>, unix_seconds: u64) -> bool {
+    const CLOCK_SKEW_MAX_S: u64 = 300;
+    validity.start().saturating_sub(CLOCK_SKEW_MAX_S) <= unix_seconds
+        && unix_seconds <= *validity.end()
 }
 
 /// The response to a command that has changed so many items, and that these nodes may not have applied.
@@ -146,4 +157,13 @@ pub(crate) fn response((command, count): (&str, u32), unconfirmed: &[NodeId]) ->
     };
     let unconfirmed = (!unconfirmed.is_empty()).then(|| Value::text(numbers(unconfirmed)));
     Record::default().with("result", result).with("unconfirmed_nodes", unconfirmed).into()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_certificate_may_begin_in_a_moment_but_not_have_ended() {
+        let is_current = |now| super::is_current(&(1_000..=2_000), now);
+        assert_eq!([699, 700, 999, 2_000, 2_001].map(is_current), [false, true, true, true, false]);
+    }
 }
