@@ -229,7 +229,7 @@ fn decode_part(
     reader: &mut Reader<'_>,
     bytes: &Bytes,
 ) -> Result<(Box<SnapshotMeta>, u64, u64, Bytes), DecodeError> {
-    let (index, snapshot_term) = (reader.log_index()?, reader.term()?);
+    let (index, snapshot_term) = (read_index(reader)?, read_term(reader)?);
     let configuration = reader.length_prefixed(limits::CONFIGURATION_MAX_BYTES)?;
     let configuration = Configuration::decode(configuration)?;
     let meta = SnapshotMeta { index, term: snapshot_term, configuration };

@@ -83,7 +83,9 @@ pub(crate) fn unix_seconds() -> Option<u64> {
     }
     let number =
         |byte: u8| if format & BINARY != 0 { byte } else { (byte >> 4) * 10 + (byte & 15) };
-    let (year, month) = (2000 + i32::from(number(year)), Month::try_from(number(month)).ok()?);
+    // The year has two digits. A clock that has lost its date shows 1970.
+    let century = if number(year) >= 70 { 1900 } else { 2000 };
+    let (year, month) = (century + i32::from(number(year)), Month::try_from(number(month)).ok()?);
     let date = Date::from_calendar_date(year, month, number(day)).ok()?;
     // Every hypervisor counts 24 hours, but Cloud Hypervisor does not set the bit that says so.
     let time = date.with_hms(number(hour), number(minute), number(second)).ok()?;

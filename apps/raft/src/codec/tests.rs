@@ -44,6 +44,27 @@ fn a_chunk_outside_its_snapshot_is_refused() {
     assert_eq!(decoded(1 << 20, 0, &LONG), Err(DecodeError));
 }
 
+#[test]
+fn the_end_of_a_snapshot_leaves_room_to_count_on() {
+    let is_valid = |index, term| {
+        let meta = Box::new(SnapshotMeta { index: LogIndex(index), term: Term(term), ..meta(9) });
+        let (term, bytes) = (Term(1), Bytes::from_static(b"a"));
+        Message::decode(&encoded(&Message::Snapshot {
+            term,
+            meta,
+            total_bytes: 1,
+            offset: 0,
+            bytes,
+        }))
+        .is_ok()
+    };
+    let most = limits::RAFT_NUMBER_MAX;
+    assert!(is_valid(most, most));
+    for above in [most + 1, u64::MAX] {
+        assert!(!is_valid(above, 1) && !is_valid(1, above));
+    }
+}
+
 /// The terms and commands of some entries.
 type Written = [(u64, Option<Vec<u8>>)];
 

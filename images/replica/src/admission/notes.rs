@@ -100,7 +100,13 @@ const RECORDS: Custom<BTreeMap<NodeId, Record>> = Custom {
         writer.u8(records.len() as u8);
         records.iter().for_each(|(id, record)| record.write(writer.node_id(*id)));
     },
-    read: |reader| (0..reader.u8()?).map(|_| <(NodeId, Record)>::read(reader)).collect(),
+    read: |reader| {
+        let count = reader.u8()?;
+        let records = (0..count).map(|_| <(NodeId, Record)>::read(reader));
+        let records: BTreeMap<_, _> = records.collect::<Result<_, _>>()?;
+        // Of two records of one node, the one that proves its loss might be dropped.
+        if records.len() == usize::from(count) { Ok(records) } else { Err(DecodeError) }
+    },
 };
 
 impl PeerProgress {
@@ -131,5 +137,24 @@ impl PeerProgress {
         let key = has(WITH_KEY).then(|| Codec::read(&mut reader)).transpose()?;
         let notes = PeerProgress::from_bytes(reader.rest())?;
         Ok(PeerProgress { is_encrypted: has(IS_ENCRYPTED), milestone, key, ..notes })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_has_one_record() {
+        let decode = |nodes: [u8; 2]| {
+            let mut bytes = PeerProgress::default().encode();
+            *bytes.last_mut().unwrap() = 2;
+            for node in nodes {
+                bytes.extend([node, 0]);
+                bytes.extend([1; RECORD_BYTES]);
+            }
+            PeerProgress::decode(&bytes).map(|notes| notes.records.len())
+        };
+        assert_eq!([decode([1, 2]), decode([2, 2])], [Ok(2), Err(DecodeError)]);
     }
 }
