@@ -41,9 +41,14 @@ use origin::Origin;
 use plan::Plan;
 use tool::Tool;
 
-/// Whether HTTP and etcd clients need a user depends on `--http`.
-const NOT_LOCKED: &str =
-    "Whoever reaches a node can use the cluster with a Redis client, until 'secure' locks it.";
+/// The note for a cluster that is not locked. With `--http token`, HTTP and etcd clients need a user anyway.
+fn not_locked(http: token::Http) -> String {
+    let client = match http {
+        token::Http::Open => "a Redis, etcd or HTTP client",
+        token::Http::Token => "a Redis client",
+    };
+    format!("Whoever reaches a node can use the cluster with {client}, until 'secure' locks it.")
+}
 
 /// The arguments of `export`.
 #[derive(Debug, clap::Args)]
@@ -118,7 +123,7 @@ pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow:
     warnings.extend(plan.layout.risks(&plan.cluster));
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     if !folder.join(origin::STATE).join(trust::FILE).exists() {
-        eprintln!("note: {NOT_LOCKED}");
+        eprintln!("note: {}", not_locked(plan.cluster.http));
     }
     match request.is_json {
         true => writeln!(std::io::stdout(), "{}", report::to_json(&plan, &folder, &warnings))?,

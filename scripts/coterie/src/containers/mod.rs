@@ -30,6 +30,8 @@ use crate::command_line::{Output, parse_name};
 
 /// Longer than nodes take to copy an image.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How a node begins to refuse a dry run before the cluster's first image.
+const TOO_FEW_NODES: &str = "too few nodes have joined";
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

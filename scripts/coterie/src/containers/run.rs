@@ -18,7 +18,7 @@ use super::options::{Run, name_options};
 use super::rollout::{Rollout, State};
 use super::source::Source;
 use super::status::Status;
-use super::{REPLY_TIMEOUT, Replica, document, logs, needs, settings, show_dry_run};
+use super::{REPLY_TIMEOUT, Replica, TOO_FEW_NODES, document, logs, needs, settings, show_dry_run};
 use crate::mesh::{link, local_port};
 
 /// The container of a command.
@@ -65,6 +65,21 @@ pub(super) fn scale(folder: &Folder, name: &str, count: u16, is_json: bool) -> a
     target.conclude(Rollout::new(name, &new.template, &answer), report)
 }
 
+/// The dry run of a container whose image is not uploaded yet.
+fn forecast(image: &Image, nodes: &mut Nodes, name: &str, body: &str) -> anyhow::Result<Value> {
+    match image.suppose(nodes, name, body, Some(image.validate()?))? {
+        Answer::Refused(refusal) if refusal.starts_with(TOO_FEW_NODES) => {
+            eprintln!(
+                "note: no placement was tried, because nodes only report their resources once the \
+                 cluster has an image"
+            );
+            // Without an image, there cannot be a container of that name.
+            Ok(json!({ "result": "created", "steps": [], "problems": [] }))
+        }
+        answer => document(answer),
+    }
+}
+
 /// Prints what changes, or returns the beginning of the JSON.
 fn show_change(
     name: &str,
@@ -104,10 +119,10 @@ impl Target {
         let ((status, old), name) = (self.fetch()?.unzip(), &self.name.to_string());
         let path = format!("/v1/containers/{name}?dry_run={}", run.is_dry_run);
         let body = settings::shortest(&wanted).to_string();
-        let mut answer = document(match image.filter(|_| run.is_dry_run) {
-            Some(image) => image.suppose(&mut self.nodes, name, &body, Some(image.validate()?))?,
-            None => self.nodes.ask(&path, Some(&body))?,
-        })?;
+        let mut answer = match image.filter(|_| run.is_dry_run) {
+            Some(image) => forecast(&image, &mut self.nodes, name, &body)?,
+            None => document(self.nodes.ask(&path, Some(&body))?)?,
+        };
         let report = show_change(name, old.as_ref(), &wanted, run.is_json)?;
         if run.is_dry_run {
             answer["changes"] = report.unwrap_or_default()["changes"].take();

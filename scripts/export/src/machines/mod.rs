@@ -396,7 +396,7 @@ impl<'a> Plan<'a> {
                     in_folder(master_key::FILE)
                 ),
                 (true, Some(_)) => "Delete them once the machines exist.".into(),
-                (false, _) => super::NOT_LOCKED.into(),
+                (false, _) => super::not_locked(request.options.http.unwrap_or(self.cluster.http)),
             }
         )
     }

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use base::notation::Unit;
 use mesh::config::Name;
 use net::addresses::is_on_cluster;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ pub struct Options {
     #[arg(long = "host", value_name = "HOST", value_parser = |text: &str| Host::try_from(text.to_owned()))]
     pub hosts: Vec<Host>,
     /// MTU of the network between the hosts (default 1500)
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = |text: &str| Unit::BYTES.parse::<u16>(text))]
     pub mtu: Option<u16>,
     /// Give each node a second network interface on this Linux bridge of its host
     #[arg(long, value_name = "NAME")]

@@ -16,6 +16,11 @@ use crate::{clock, image};
 /// The program that runs a machine.
 pub(super) const QEMU: &str = "qemu-system-x86_64";
 
+/// QEMU's options for a clock that advances by a nanosecond with each instruction. From version 9 on, QEMU
+/// offers an x2APIC, but stops with "Bad icount read" when the guest reads its timer.
+pub const COUNT_INSTRUCTIONS: [&str; 4] =
+    ["-icount", "shift=0,sleep=on,align=off", "-global", "x86_64-cpu.x2apic=off"];
+
 /// The cache for translated code, in MiB: enough for a small image.
 const TRANSLATION_CACHE_MIB: u32 = 32;
 
@@ -126,7 +131,7 @@ pub fn board(description: &Description) -> Vec<String> {
         }
     }
     if description.counts_instructions {
-        add(&["-icount", "shift=0,sleep=on,align=off"]);
+        add(&COUNT_INSTRUCTIONS);
     }
     let memory = format!("{}M", description.memory_mib);
     add(&["-m", &memory]);

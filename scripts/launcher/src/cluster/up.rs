@@ -4,7 +4,7 @@ mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use base::limits;
@@ -40,7 +40,9 @@ pub(super) const MEMORY_MIB_MAX: u32 = 32_768;
 /// If an option is invalid or cannot change, or no majority starts.
 pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
     check(options).map_err(anyhow::Error::msg)?;
-    super::build_image(options)?;
+    // A cluster that has an image of its own needs none to be built.
+    let image = options.image.clone().or(folder.load()?.and_then(foreign_image));
+    super::build_image(&Options { image, ..options.clone() })?;
     folder.lock()?;
     let known = folder.load()?;
     let description = match &known {
@@ -89,6 +91,12 @@ pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
     removal::catch_up(&folder, &mut description)?;
     write!(std::io::stdout(), "{}", status::to_table(&description, &status::of(&description)))?;
     show_next_steps(&description, first)
+}
+
+/// The image of a cluster, unless it is one that this command builds or unpacks.
+fn foreign_image(Description { image, .. }: Description) -> Option<PathBuf> {
+    let is_own = |is_adversary| image::path(is_adversary).is_ok_and(|own| own == image);
+    (!is_own(false) && !is_own(true)).then_some(image)
 }
 
 fn show_next_steps(description: &Description, node: u16) -> anyhow::Result<()> {

@@ -164,7 +164,7 @@ impl Plan<'_> {
 
 /// Nodes join with the first upload, and the replicas of the whole file have been counted.
 fn depends_on_the_rest(refusal: &str) -> bool {
-    refusal.starts_with("too few nodes have joined")
+    refusal.starts_with(crate::containers::TOO_FEW_NODES)
         || refusal.contains(&format!("{} replicas", base::limits::SCHED_REPLICAS_MAX))
 }
 

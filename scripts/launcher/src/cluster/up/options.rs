@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use base::limits;
 use base::notation::Unit;
+use clap::builder::ValueParser;
 use serde::Deserialize;
 
 use super::{DISK_MIB_MAX, DISK_MIB_MIN, MEMORY_MIB_MAX, MEMORY_MIB_MIN, NODES_MAX};
@@ -19,7 +20,7 @@ use crate::cluster::{config, resolver, token, tracing};
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
     /// Number of nodes, 1 to 64 (default 3)
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = number(check_nodes))]
     #[serde(deserialize_with = "config::nodes")]
     pub nodes: Option<u16>,
     /// raft: key-value store only; bft: store and ledger, a node without keys does not boot; both
@@ -51,12 +52,12 @@ pub struct Options {
     pub disk_mib: Option<u32>,
     /// Base of the port numbers (default: the first free one of 7100, 7200, ...); a later 'up' moves a
     /// stopped cluster
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", value_parser = number(check_port_base))]
     #[serde(deserialize_with = "config::port_base")]
     pub port_base: Option<u16>,
     /// Port of node 1 for etcd clients; the other nodes follow (default: 2379 if the port base is 7100, else
     /// the base + 4001)
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", value_parser = number(check_etcd_port))]
     #[serde(deserialize_with = "config::etcd_port")]
     pub etcd_port: Option<u16>,
     /// Directory for the disks (default: the cluster's folder, ~/.local/state/coterie/NAME)
@@ -78,7 +79,7 @@ pub struct Options {
     #[arg(long, value_name = "NAME")]
     pub reads: Option<Reads>,
     /// Descriptors per virtqueue, a power of two up to 1024 (default 256)
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = number(check_ring_size))]
     #[serde(deserialize_with = "config::ring_size")]
     pub ring_size: Option<u16>,
     /// Use packed virtqueues; not supported by --net switch
@@ -168,6 +169,11 @@ pub fn check(options: &Options) -> Result<(), String> {
     options.port_base.map(check_port_base).transpose()?;
     options.etcd_port.map(check_etcd_port).transpose()?;
     options.ring_size.map(check_ring_size).transpose().map(drop)
+}
+
+/// Parses a number. For anything else it states the rule of the option, and not the range of the type.
+fn number(check: fn(u16) -> Result<u16, String>) -> ValueParser {
+    ValueParser::new(move |text: &str| text.parse().or_else(|_| check(u16::MAX)))
 }
 
 /// Checks the number of nodes.
