@@ -7,9 +7,9 @@ use launcher::{clock, interrupt, script};
 use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
-    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, etcd, hosts,
-    instructions, machines, mesh, migrate, overload, package, raft, sched, security, sim, sizes,
-    soak, speed, tracing, upgrade, wasm,
+    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, counts, etcd,
+    hosts, instructions, machines, mesh, migrate, native, overload, package, raft, sched, security,
+    sim, sizes, soak, speed, tracing, upgrade, wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.
@@ -43,6 +43,8 @@ impl Benchmark {
         let name = args.name.as_deref().with_context(|| format!("name a benchmark; {hint}"))?;
         let (kind, measure): (Kind, Measure) = match name {
             "compare" => (Clusters, compare::measure),
+            "counts" => (Clusters, counts::measure),
+            "native" => (Clusters, native::measure),
             "overload" => (Clusters, overload::measure),
             "cluster" => (Clusters, cluster::measure),
             "clients" => (Clusters, clients::measure),
@@ -110,7 +112,8 @@ impl Benchmark {
 }
 
 fn check_options(name: &str, args: &Arguments) -> Result<()> {
-    let with_image = ["compare", "console", "containers", "etcd", "migrate", "overload"];
+    let with_image =
+        ["compare", "console", "containers", "counts", "etcd", "migrate", "native", "overload"];
     for (option, is_given, applies) in [
         ("image", args.image.is_some(), with_image.contains(&name)),
         ("data", args.data.is_some(), name == "sched"),
@@ -125,6 +128,7 @@ fn check_options(name: &str, args: &Arguments) -> Result<()> {
         ("compare", _) => &compare::PARTS.map(|part| part.name),
         ("mesh", _) => &mesh::PARTS.map(|(name, _)| name),
         ("migrate", _) => &migrate::PARTS.map(|(name, _)| name),
+        ("native", _) => &native::PARTS.map(|(name, _)| name),
         ("sched", _) => &sched::PARTS,
         (_, [.., last]) => bail!("unexpected argument '{last}'"),
     };

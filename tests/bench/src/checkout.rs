@@ -37,9 +37,9 @@ pub fn build_guests() -> Result<()> {
     script("tests/guests/build", &[]).map(drop)
 }
 
-/// The image of the release with this commit.
-pub fn released_image(commit: &str) -> Result<PathBuf> {
-    script("scripts/peers/release", &[commit])
+/// The image of a release, by its version or its commit.
+pub fn released_image(release: &str) -> Result<PathBuf> {
+    script("scripts/peers/release", &[release])
         .context("there is no image of the release; name one with --against")?;
-    Ok(image::root()?.join(format!("target/peers/coterie-{commit}")))
+    Ok(image::root()?.join(format!("target/peers/coterie-{release}")))
 }

@@ -18,7 +18,9 @@ use parts::Part;
 pub use parts::PARTS;
 
 /// The release that is compared with by default.
-const LAST_RELEASE: &str = "2348381";
+const LAST_RELEASE: &str = "0.3.0";
+
+const SIDES: [&str; 2] = ["this image", "the other image"];
 
 /// A figure of one turn: its name, its unit and its value.
 type Sample = (&'static str, &'static str, f64);
@@ -45,14 +47,16 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
 fn take_turns(part: &Part, rounds: usize, images: [&Path; 2]) -> Result<Vec<Comparison>> {
     let mut comparisons = BTreeMap::new();
     if rounds > 1 {
-        // Otherwise this image alone would pay for the host's cold caches and untouched memory.
-        eprintln!("{}: warming up", part.name);
-        machines::remove_all()?;
-        (part.measure)(images[0]).context("this image")?;
+        // The first turn of an image pays for the host's cold caches and untouched memory.
+        for (image, whose) in images.into_iter().zip(SIDES) {
+            eprintln!("{}: warming up, {whose}", part.name);
+            machines::remove_all()?;
+            (part.measure)(image).context(whose)?;
+        }
     }
     for round in 0..rounds {
         for side in [round % 2, 1 - round % 2] {
-            let whose = ["this image", "the other image"][side];
+            let whose = SIDES[side];
             eprintln!("{}: round {} of {rounds}, {whose}", part.name, round + 1);
             machines::remove_all()?;
             let samples = (part.measure)(images[side]).context(whose)?;

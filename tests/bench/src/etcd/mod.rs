@@ -10,6 +10,7 @@ use harness::etcd::{self, Client, Request};
 use harness::{TIMEOUT, threads, wait};
 use launcher::{clock, interrupt};
 use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::figures::{Figures, median, percentile};
 use crate::{Arguments, checkout, machines};
@@ -27,7 +28,7 @@ const RESEND_AFTER: Duration = Duration::from_millis(20);
 const SILENCE_PER_RESEND: u32 = 20;
 const GAP_MAX: Duration = Duration::from_secs(60);
 /// The restart in the turn before has delayed nodes, which lengthens their timeouts for up to this time.
-const RECOVERY: Duration = Duration::from_millis(2 * base::limits::BACKOFF_PERIOD_MS);
+pub(crate) const RECOVERY: Duration = Duration::from_millis(2 * base::limits::BACKOFF_PERIOD_MS);
 
 struct Plan {
     turns: usize,
@@ -60,14 +61,9 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         figures.add(&format!("{name}_times_shorter"), other / own, "x").at_least(target);
     }
     figures.condition("etcd_clocks", stores[1].clocks()?);
-    let keys = || (0..KEYS).map(|number| format!("{number:08}").into_bytes());
-    let puts: Vec<_> = keys().map(|key| Request::put(&key, &VALUE)).collect();
-    let gets: Vec<_> = keys().map(|key| Request::get(&key)).collect();
-    for (name, requests, value, target) in
-        [("puts", puts, &[][..], 15.0), ("gets", gets, &VALUE, 10.0)]
-    {
+    for (Load { name, requests, value }, target) in loads().into_iter().zip([15.0, 10.0]) {
         let turn = |store: &Store| {
-            let attempt = || per_second(store, &requests, value, plan.turn);
+            let attempt = || per_second(store.port(store.leader()?), &requests, value, plan.turn);
             // This load can cost etcd its leader, which is not held against it.
             if store.is_etcd {
                 wait::retry("a turn without errors", GAP_MAX, attempt)
@@ -85,6 +81,34 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     Ok(())
 }
 
+/// Requests of one kind, for all keys.
+pub(crate) struct Load {
+    pub(crate) name: &'static str,
+    pub(crate) requests: Vec<Request>,
+    /// The value in each response.
+    pub(crate) value: &'static [u8],
+}
+
+/// Puts, and then gets of the same keys.
+pub(crate) fn loads() -> [Load; 2] {
+    let keys = || (0..KEYS).map(|number| format!("{number:08}").into_bytes());
+    let puts = keys().map(|key| Request::put(&key, &VALUE)).collect();
+    let gets = keys().map(|key| Request::get(&key)).collect();
+    [
+        Load { name: "puts", requests: puts, value: &[] },
+        Load { name: "gets", requests: gets, value: &VALUE },
+    ]
+}
+
+/// The conditions of [`per_second`] with these loads.
+pub(crate) fn describe_loads() -> String {
+    format!(
+        "{CONNECTIONS} connections to the leader with {CALLS_PER_CONNECTION} calls each, {KEYS} keys, \
+         values of {} bytes, flushed puts, linearizable gets",
+        VALUE.len()
+    )
+}
+
 fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
     let version = std::fs::read_to_string(guest_file("version")?)?;
     let (version, nodes) = (version.trim(), &own.cluster.description);
@@ -96,12 +120,8 @@ fn describe(figures: &mut Figures, plan: &Plan, own: &Store) -> Result<()> {
          and {LINUX_MEMORY_MIB} MiB, Debian's cloud kernel without mitigations"
     );
     figures.condition("etcd", peer);
-    let load = format!(
-        "{CONNECTIONS} connections to the leader with {CALLS_PER_CONNECTION} calls each, {KEYS} keys, \
-         values of {} bytes, flushed puts, linearizable gets; medians of {turns} turns of {turn:?}",
-        VALUE.len()
-    );
-    figures.condition("load", load);
+    figures
+        .condition("load", format!("{}; medians of {turns} turns of {turn:?}", describe_loads()));
     figures.condition("turns", "the machines of the other cluster are paused");
     let gaps = format!(
         "puts at a follower, another after {RESEND_AFTER:?} or 5 % of the gap; the leader's machine is \
@@ -153,10 +173,15 @@ fn add(
 }
 
 /// Sends each request at least once. All must succeed, and return this value.
-fn per_second(store: &Store, requests: &[Request], value: &[u8], span: Duration) -> Result<f64> {
-    let (leader, started) = (store.leader()?, clock::now());
+pub(crate) fn per_second(
+    port: u16,
+    requests: &[Request],
+    value: &[u8],
+    span: Duration,
+) -> Result<f64> {
+    let started = clock::now();
     let counts = threads::map(requests.chunks(KEYS / CONNECTIONS), |own| {
-        let (mut client, mut sent) = (store.connect(leader, TIMEOUT)?, 0);
+        let (mut client, mut sent) = (Client::connect(port, TIMEOUT)?, 0);
         loop {
             let goes_on = sent < own.len() || started.elapsed() < span;
             if !goes_on && client.pending() == 0 {
@@ -176,16 +201,20 @@ fn per_second(store: &Store, requests: &[Request], value: &[u8], span: Duration)
     Ok(counts.iter().sum::<usize>() as f64 / started.elapsed().as_secs_f64())
 }
 
-/// The longest time between two acknowledged puts when the leader's machine gets a signal.
+/// The gap when the leader's machine gets a signal. The machine is restarted afterwards.
 fn failover_ms(store: &Store, signal: Signal) -> Result<f64> {
     let leader = store.leader()?;
-    let (machine, client) =
-        (store.machine(leader)?, &mut store.connect(leader % 3 + 1, RESEND_AFTER)?);
+    let gap = gap_ms(store.port(leader % 3 + 1), store.machine(leader)?, signal)?;
+    store.restart(leader).map(|()| gap)
+}
+
+/// The longest time between two acknowledged puts at a follower when the leader's process gets a signal.
+pub(crate) fn gap_ms(follower_port: u16, leader: Pid, signal: Signal) -> Result<f64> {
+    let client = &mut Client::connect(follower_port, RESEND_AFTER)?;
     let mut times = Vec::from_iter(write_for(client, Duration::from_secs(1), TIMEOUT)?.pop());
-    kill(machine, signal)?;
+    kill(leader, signal)?;
     // The signal takes a moment, in which the old leader may still commit.
     times.extend(write_for(client, Duration::from_millis(500), RESEND_AFTER)?);
-    store.restart(leader)?;
     let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
     Ok(longest.unwrap_or_default().as_secs_f64() * 1_000.0)
 }

@@ -91,10 +91,12 @@ impl Store {
         Ok(self.cluster.nodes().map(clock).collect::<Result<Vec<_>>>()?.join(", "))
     }
 
-    pub(super) fn connect(&self, node: u16, timeout: Duration) -> Result<Client> {
-        let port =
-            if self.is_etcd { self.cluster.resp_port(node) } else { self.cluster.etcd_port(node) };
-        Client::connect(port, timeout)
+    pub(super) fn port(&self, node: u16) -> u16 {
+        if self.is_etcd { self.cluster.resp_port(node) } else { self.cluster.etcd_port(node) }
+    }
+
+    fn connect(&self, node: u16, timeout: Duration) -> Result<Client> {
+        Client::connect(self.port(node), timeout)
     }
 
     pub(super) fn leader(&self) -> Result<u16> {

@@ -19,6 +19,7 @@ use crate::Arguments;
 use crate::catalogue::{Measure, run_parts};
 use crate::figures::Figures;
 use crate::machines::{self, Testbed};
+pub use proxies::make_guests;
 
 pub const PARTS: [(&str, Measure); 9] = [
     ("throughput", throughput::measure),

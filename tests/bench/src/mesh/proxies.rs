@@ -47,7 +47,7 @@ impl Guest {
 }
 
 /// Builds the Linux guests unless they exist, and returns the versions of their proxies.
-fn make_guests() -> Result<String> {
+pub fn make_guests() -> Result<String> {
     let root = image::root()?;
     checkout::script("scripts/peers/proxies", &[])?;
     let version =
