@@ -6,25 +6,90 @@ mod checkout;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use checkout::{Checkout, write_script};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
 
+/// Provides a compiler of this version that has the source of its library, and returns the `PATH` for it.
+fn replace_rustc(checkout: &Checkout, version: &str) -> String {
+    let library = checkout.0.join("lib/rustlib/src/rust/library/core");
+    fs::create_dir_all(&library).unwrap();
+    fs::write(library.join("Cargo.toml"), "").unwrap();
+    let script =
+        format!("[ $1 = --version ] && echo rustc {version} || echo '{}'", checkout.0.display());
+    format!("{}:{}", checkout.replace("rustc", &script).display(), std::env::var("PATH").unwrap())
+}
+
+#[test]
+fn the_image_names_the_rust_that_it_needs() {
+    let checkout = Checkout::new("rust");
+    write_script(&checkout.0.join("scripts/setup"), "");
+    checkout.replace("cargo", "exit 1");
+    for (version, message) in [
+        ("1.9.0", "needs Rust 1.95 or later"),
+        ("1.94.1", "needs Rust 1.95 or later"),
+        ("1.100.0", "only tested with Rust 1.95 to"),
+    ] {
+        let mut command = checkout.command("image", &["--adapter"]);
+        let output = command.env("PATH", replace_rustc(&checkout, version)).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && error.contains(message), "{error}");
+        assert!(error.contains(version) && error.contains("rustup toolchain install"), "{error}");
+    }
+}
+
+/// APT is replaced by a script for which QEMU conflicts with an installed package, except from the backports.
+#[test]
+fn the_setup_removes_no_package() {
+    const APT_GET: &str = r#"case "$*" in
+        *indextargets*) echo a-mirror ;;
+        *update*) ;;
+        *--target-release*--simulate*) ;;
+        *--simulate*qemu-system-x86*) echo 'Remv qemu-utils'; case "$*" in *--no-remove*) exit 100 ;; esac ;;
+        *--simulate*) ;;
+        *) echo "$*" >>"$CALLS" ;;
+    esac"#;
+    let checkout = Checkout::new("setup");
+    checkout.replace("apt-get", APT_GET);
+    checkout.replace("apt-cache", r#"case "$*" in *qemu*) echo 'Source: qemu' ;; esac"#);
+    checkout.replace("id", "echo 0");
+    let programs = checkout.replace("rustup", "exit 1");
+    for program in ["awk", "bash", "cat", "head", "readlink", "sed", "sort"] {
+        symlink(Path::new("/usr/bin").join(program), programs.join(program)).unwrap();
+    }
+    let calls = checkout.0.join("calls");
+    let install = |version: &str| {
+        checkout.replace("dpkg-query", &format!("echo '{version}'"));
+        let mut command = checkout.command("setup", &[]);
+        command.env("PATH", &programs).env("CALLS", &calls).output().unwrap()
+    };
+
+    let refused = install("1:9.0-own");
+    let error = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && error.contains("conflict with qemu-utils"), "{error}");
+    assert!(!calls.exists(), "something was installed");
+
+    let fitted = install("1:10.0~bpo12+1");
+    assert!(fitted.status.success(), "{fitted:?}");
+    let calls = fs::read_to_string(calls).unwrap();
+    assert!(calls.lines().all(|call| call.contains("--no-remove")), "{calls}");
+    let of_qemu: Vec<_> = calls.lines().filter(|call| call.contains("qemu")).collect();
+    assert!(matches!(of_qemu[..], [call] if call.contains("-backports")), "{calls}");
+}
+
 /// With `CDPATH`, `cd images` may change to the images of another checkout.
 #[test]
 fn the_image_is_built_in_the_right_checkout() {
     let checkout = Checkout::new("two words");
-    let library = checkout.0.join("lib/rustlib/src/rust/library/core");
-    fs::create_dir_all(&library).unwrap();
-    fs::write(library.join("Cargo.toml"), "").unwrap();
     write_script(&checkout.0.join("scripts/setup"), "");
     // The kernel is already staged.
     fs::create_dir_all(checkout.0.join("target/staged")).unwrap();
     fs::copy(checkout.0.join("scripts/image"), checkout.0.join("target/staged/stamp")).unwrap();
 
-    checkout.replace("rustc", &format!("echo '{}'", checkout.0.display()));
+    replace_rustc(&checkout, "1.95.0");
     checkout.replace("strip", "cp \"$3\" \"$2\"");
     let built = "target/x86_64-coterie/release";
     let build = format!("mkdir -p {built} && touch {built}/coterie-node {built}/coterie-pktgen");
@@ -70,6 +135,8 @@ fn usage_errors_need_no_build() {
         ("cluster", &["dance"] as &[&str], "unknown command 'dance'"),
         ("cluster", &["sh", "1"], "link-to-cluster sh <NODE> <COMMAND>"),
         ("cluster", &["up", "--nodes", "many"], "many"),
+        ("cluster", &["up", "--nodes=-1"], "1 to 64 nodes"),
+        ("cluster", &["up", "--port-base", "70000"], "1024 to 59999"),
         ("audit", &[], "\n  <DISK-IMAGE>"),
     ] {
         let output = checkout.run(script, arguments);
@@ -152,13 +219,14 @@ fn the_program_and_the_scripts_have_the_same_help() {
 }
 
 #[test]
-fn quick_tests_run_again_after_a_failure_or_a_change() {
+fn tests_run_again_after_a_failure_or_a_change() {
     let checkout = Checkout::new("quick");
     let program = checkout.0.join("program");
     let build = || write_script(&program, "echo >>../runs; wc -l <../runs; [ ! -f ../fails ]");
     // Whether the program has passed, and how often it has run.
     let test = || {
         let mut command = checkout.command("test-if-changed", &[program.to_str().unwrap()]);
+        command.env("TEST_RESULTS", checkout.0.join("results"));
         let output = command.current_dir(checkout.0.join("apps")).output().unwrap();
         // The times of files are coarse.
         std::thread::sleep(std::time::Duration::from_millis(20));

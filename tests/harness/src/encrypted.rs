@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -28,7 +28,12 @@ impl User {
 
     /// Connects to a port of this host, and logs in. Everything has this timeout.
     pub fn connect(&self, port: u16, timeout: Duration) -> Result<Connection> {
-        let stream = TcpStream::connect_timeout(&([127, 0, 0, 1], port).into(), timeout)?;
+        self.connect_to(([127, 0, 0, 1], port).into(), timeout)
+    }
+
+    /// Connects to any address, and logs in. Everything has this timeout.
+    pub fn connect_to(&self, address: SocketAddr, timeout: Duration) -> Result<Connection> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         let mut connection =
@@ -43,6 +48,12 @@ impl User {
 pub struct Connection(pub BufReader<Encrypted<TcpStream>>);
 
 impl Connection {
+    /// Sends any command. An error of the node is an error.
+    pub fn query(&mut self, command: &redis::Cmd) -> Result<redis::Value> {
+        self.0.get_mut().write_all(&command.get_packed_command())?;
+        Ok(redis::Parser::new().parse_value(&mut self.0)?.extract_error()?)
+    }
+
     /// Sends an inline command whose reply is one line, and no error.
     pub fn call(&mut self, command: &str) -> Result<String> {
         self.0.get_mut().write_all(format!("{command}\r\n").as_bytes())?;

@@ -1,6 +1,7 @@
 """Checks docs/openapi.yaml against the schema of OpenAPI, and the responses of a cluster against that file.
 
 Usage: openapi.py FIRST_HTTP_PORT TOKEN_FILE MODULE, for a new cluster of three nodes. Every operation is used.
+       openapi.py --response METHOD TARGET JSON checks one successful response.
 """
 
 import http.client
@@ -269,4 +270,9 @@ def main(port, token_file, module):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    if sys.argv[1] == "--response":
+        Cluster(0, "").check(
+            sys.argv[2].lower(), sys.argv[3], 200, "application/json", json.loads(sys.argv[4])
+        )
+    else:
+        main(*sys.argv[1:])

@@ -14,6 +14,8 @@ use nix::unistd::Pid;
 const STATE_HOME: &str = "target/vm-state";
 /// Where it keeps its clusters.
 pub const CLUSTERS: &str = "target/vm-state/coterie";
+/// Where release 0.1.0 kept them, and where `scripts/cluster` still finds them.
+const OLD_CLUSTERS: &str = "target/cluster";
 
 /// The environment variable that selects the state directory.
 ///
@@ -39,7 +41,7 @@ pub fn process_of(cluster: &str) -> Option<u32> {
 
 /// The names of all clusters of test runs.
 pub fn clusters() -> Vec<String> {
-    let Ok(entries) = fs::read_dir(CLUSTERS) else { return Vec::new() };
+    let entries = [CLUSTERS, OLD_CLUSTERS].into_iter().flat_map(fs::read_dir).flatten();
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     names.filter(|name| process_of(name).is_some()).collect()
 }

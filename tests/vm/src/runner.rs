@@ -2,11 +2,10 @@
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
-use std::io::Write;
 use std::os::unix::process::{CommandExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -18,7 +17,10 @@ use nix::sys::signal::Signal;
 
 use crate::Options;
 use crate::leftovers::{self, CLUSTERS};
-use crate::suite::{SKIPPED, Skip, Test, Tier, WITH_ADVERSARY, WITH_GENERATOR, World};
+use crate::resources::COMMON;
+use crate::results::Results;
+use crate::selection::{Test, Tier};
+use crate::suite::{SKIPPED, Skip, World};
 
 /// Where logs are kept.
 const LOGS: &str = "target/vm-test";
@@ -37,72 +39,86 @@ enum Outcome {
     Skipped(String),
 }
 
+/// What all tests of one call share.
+struct Run {
+    options: Options,
+    results: Option<Results>,
+}
+
 /// Runs the tests and prints the result of each.
 ///
 /// # Errors
 /// If the tools or images cannot be built, and after Ctrl-C.
-pub fn run_all(tests: Vec<&'static Test>, mut options: Options) -> Result<ExitCode> {
+pub fn run_all(mut tests: Vec<&'static Test>, options: Options) -> Result<ExitCode> {
+    let mut results = None;
     if !options.libtest.list {
         sweep()?;
         build(&tests)?;
+        let open = |folder| Results::open(folder, &tests, options.tier());
+        results = options.results.clone().map(open).transpose()?;
+    }
+    if let Some(results) = &results {
+        for test in tests.extract_if(.., |test| results.has_passed(test)) {
+            println!("test {} ... unchanged since it passed", test.name);
+        }
     }
     interrupt::watch()?;
     FREE_LANES.lock().expect("no lane panics").extend(0..LANES);
-    let (mut shared, alone): (Vec<_>, _) =
-        tests.into_iter().partition(|it| it.tier == Tier::Default);
+    let (alone, mut shared): (Vec<&Test>, _) = tests.into_iter().partition(|test| test.is_alone);
     // The longest ones first, so that both lanes end at about the same time.
-    shared.sort_by_key(|test| Reverse(test.limit));
-    let lanes = options.libtest.test_threads.unwrap_or(usize::MAX).clamp(1, LANES.into());
-    let mut has_failed = false;
+    let duration = |test: &Test| results.as_ref().and_then(|results| results.duration(test));
+    shared.sort_by_cached_key(|test| Reverse(duration(test).unwrap_or(test.limit / 4)));
+    let mut libtest = options.libtest.clone();
+    let lanes = libtest.test_threads.unwrap_or(usize::MAX).clamp(1, LANES.into());
+    let (run, mut has_failed) = (Arc::new(Run { options, results }), false);
     for (tests, lanes) in [(shared, lanes), (alone, 1)].into_iter().filter(|it| !it.0.is_empty()) {
-        options.libtest.test_threads = Some(lanes);
-        let trials = tests.into_iter().map(|test| trial(test, options.clone())).collect();
-        has_failed |= libtest_mimic::run(&options.libtest, trials).has_failed();
+        libtest.test_threads = Some(lanes);
+        let trials = tests.into_iter().map(|test| trial(test, run.clone())).collect();
+        has_failed |= libtest_mimic::run(&libtest, trials).has_failed();
         interrupt::check()?;
     }
     Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn trial(test: &'static Test, options: Options) -> Trial {
-    Trial::ignorable_test(test.name, move || match resume_or_run(test, &options) {
+fn trial(test: &'static Test, run: Arc<Run>) -> Trial {
+    Trial::ignorable_test(test.name, move || match run_in_a_lane(test, &run) {
         Ok(Outcome::Passed) => Ok(Completion::Completed),
         Ok(Outcome::Skipped(reason)) => Ok(Completion::ignored_with(reason)),
         Err(error) => Err(format!("{error:#}\nlogs: {LOGS}/{}", test.name).into()),
     })
 }
 
-fn resume_or_run(test: &Test, options: &Options) -> Result<Outcome> {
-    let passed = options.resume.as_ref().and_then(|file| fs::read_to_string(file).ok());
-    if passed.unwrap_or_default().lines().any(|line| line.split(' ').next() == Some(test.name)) {
-        return Ok(Outcome::Passed);
-    }
+fn run_in_a_lane(test: &Test, run: &Run) -> Result<Outcome> {
     if interrupt::check().is_err() {
         return Ok(Outcome::Skipped("interrupted".into()));
     }
     let lane = FREE_LANES.lock().expect("no lane panics").pop().context("no lane is free")?;
     let started = clock::now();
-    let outcome = run_one(test, lane, options.keep);
+    let outcome = run_one(test, lane, &run.options);
     FREE_LANES.lock().expect("no lane panics").push(lane);
-    if let (Ok(Outcome::Passed), Some(file)) = (&outcome, &options.resume) {
-        // One write, because the other lane appends too.
-        let line = format!("{} {:.1?}\n", test.name, started.elapsed());
-        File::options().create(true).append(true).open(file)?.write_all(line.as_bytes())?;
+    if let (Ok(Outcome::Passed), Some(results)) = (&outcome, &run.results) {
+        results.record(test, started.elapsed())?;
     }
     outcome
 }
 
-/// Builds tools and images before the first time limit starts.
+/// Builds what the tests use, before the first time limit starts.
 fn build(tests: &[&Test]) -> Result<()> {
-    let needs = |names: &[&str]| tests.iter().any(|test| names.contains(&test.name));
-    let commands: [(bool, &[&str]); 5] = [
-        (true, &["scripts/image", "--quietly", "--node"]),
-        (true, &["scripts/cluster", "list"]),
-        (needs(&WITH_GENERATOR), &["scripts/image", "--quietly"]),
-        (needs(&WITH_GENERATOR), &["scripts/bench", "--build"]),
-        (needs(&WITH_ADVERSARY), &["scripts/image", "--quietly", "--adversary"]),
-    ];
-    for (_, words) in commands.iter().filter(|(is_needed, _)| *is_needed) {
-        program::run(Command::new(words[0]).args(&words[1..]).stderr(Stdio::inherit()))?;
+    let mut done = Vec::new();
+    let resources = [&COMMON].into_iter().chain(tests.iter().flat_map(|test| test.resources));
+    for line in resources.flat_map(|resource| resource.build) {
+        if done.contains(line) {
+            continue;
+        }
+        done.push(line);
+        let words: Vec<_> = line.split(' ').collect();
+        let status = Command::new(words[0]).args(&words[1..]).stdout(Stdio::null()).status();
+        let status = status.context(*line)?;
+        // If the host lacks something, the tests that need it are skipped.
+        ensure!(
+            status.success() || status.code() == Some(SKIPPED),
+            "'{line}' has failed: {status}"
+        );
     }
     Ok(())
 }
@@ -118,20 +134,20 @@ fn sweep() -> Result<()> {
     Ok(())
 }
 
-fn run_one(test: &Test, lane: u16, keeps_logs: bool) -> Result<Outcome> {
+fn run_one(test: &Test, lane: u16, options: &Options) -> Result<Outcome> {
     let folder = Path::new(LOGS).join(test.name);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
-    let mut running = RunningTest::start(test, lane, folder.join("test.log"))?;
+    let mut running = RunningTest::start(test, lane, options.tier(), folder.join("test.log"))?;
     let outcome = running.wait(test.limit);
     // Stopping the clusters deletes their logs.
     clusters_of(&running.prefix).iter().for_each(|cluster| copy_logs(cluster, &folder));
     let stopped = running.stop();
     let outcome = outcome?;
     stopped?;
-    if !keeps_logs {
+    if !options.keep {
         fs::remove_dir_all(&folder)?;
     }
     Ok(outcome)
@@ -146,10 +162,13 @@ struct RunningTest {
 }
 
 impl RunningTest {
-    fn start(test: &Test, lane: u16, log: PathBuf) -> Result<RunningTest> {
+    fn start(test: &Test, lane: u16, tier: Tier, log: PathBuf) -> Result<RunningTest> {
         let file = File::create(&log)?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args([test.name, "--inside", &lane.to_string()]).envs([leftovers::state_home()?]);
+        command.args((tier == Tier::Release).then_some("--release"));
+        // Only the last lines of a log are shown, and they must have the message of a panic.
+        command.env("RUST_BACKTRACE", "0");
         let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
         Ok(RunningTest { child, prefix: leftovers::name_of(std::process::id(), lane), log })
     }
@@ -220,12 +239,13 @@ fn copy_logs(cluster: &str, folder: &Path) {
 ///
 /// # Errors
 /// If the process cannot be set up.
-pub fn run_inside(test: &Test, lane: u16) -> Result<ExitCode> {
+pub fn run_inside(test: &Test, lane: u16, tier: Tier) -> Result<ExitCode> {
     // A new session makes all its processes easy to find. If the parent dies, this process ends, too.
     nix::unistd::setsid().context("--inside is an internal option")?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     let prefix = leftovers::name_of(parent_id(), lane);
-    let mut world = World::new(Path::new(LOGS).join(test.name), prefix, lane);
+    let is_full_size = test.is_soak && tier == Tier::Release;
+    let mut world = World::new(Path::new(LOGS).join(test.name), prefix, lane, is_full_size);
     let Err(error) = (test.run)(&mut world) else { return Ok(ExitCode::SUCCESS) };
     println!("{error:#}");
     Ok(if error.is::<Skip>() { ExitCode::from(SKIPPED as u8) } else { ExitCode::FAILURE })

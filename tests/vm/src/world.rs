@@ -23,12 +23,18 @@ pub struct World {
     prefix: String,
     lane: u16,
     clusters: u32,
+    is_full_size: bool,
 }
 
 impl World {
     /// The names of its clusters begin with `prefix`.
-    pub fn new(folder: PathBuf, prefix: String, lane: u16) -> World {
-        World { folder, prefix, lane, clusters: 0 }
+    pub fn new(folder: PathBuf, prefix: String, lane: u16, is_full_size: bool) -> World {
+        World { folder, prefix, lane, clusters: 0, is_full_size }
+    }
+
+    /// The size of a soak test: `full` with `--release`, and otherwise `short`.
+    pub fn soak(&self, short: u64, full: u64) -> u64 {
+        if self.is_full_size { full } else { short }
     }
 
     /// A cluster with free ports, which has not been started.

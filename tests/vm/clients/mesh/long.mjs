@@ -7,7 +7,8 @@ import { describe, it } from "node:test";
 import { serve } from "./app.mjs";
 import * as rig from "./rig.mjs";
 
-const SILENCE_S = 320;
+const SILENCE_S = Number(process.env.SILENCE_S ?? 320);
+const CALL_S = Math.min(SILENCE_S, 110);
 const NOBODY = 65_534;
 
 /** Registers a TCP service, and returns the port of the host that leads to it. */
@@ -19,9 +20,9 @@ async function expose(name, port) {
 }
 
 describe("long calls", { concurrency: true }, () => {
-  it("a gRPC call with a deadline of 120 s takes 110 s", async (t) => {
+  it(`a gRPC call with a deadline of 120 s takes ${CALL_S} s`, async (t) => {
     await rig.serveGrpc(t, "patient");
-    assert.deepEqual(await rig.callGrpc("patient", "Sleep", { argument: 110, deadlineS: 120 }), { OK: 1 });
+    assert.deepEqual(await rig.callGrpc("patient", "Sleep", { argument: CALL_S, deadlineS: 120 }), { OK: 1 });
   });
 
   it("the timeout of a service limits a deadline", async (t) => {

@@ -3,6 +3,7 @@
 import os
 import socket
 import struct
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
@@ -12,7 +13,7 @@ import stores
 from stores import HOST, TIMEOUT_S, fetch, gateway, port_of, same, until
 from transports import Node
 
-COUNT = 10_000
+COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
 endpoint = stores.under_test().endpoints[0]
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
 CLIENT_MEMORY = 'coterie_memory_used_bytes{component="clients"}'

@@ -88,13 +88,14 @@ def instrument(cluster: Cluster, receiver: Receiver) -> None:
         check_arrival(receiver, FLASK, 100, queries=9)
 
 
-def load(cluster: Cluster, receiver: Receiver) -> None:
-    """More than 1,000 spans per second for a minute, with each protocol."""
+def load(cluster: Cluster, receiver: Receiver, duration_s: str = "60") -> None:
+    """More than 1,000 spans per second for so long, with each protocol."""
+    orders = 20 * int(duration_s)
     for command, options in [(FLASK, {}), (EXPRESS, {}), (EXPRESS, {"protocol": "http/json"})]:
         with shop(cluster, command, **options) as port:
-            seconds = order(port, 1_200, 20, queries=50)
-        assert seconds < 61, f"the application has taken {seconds} s"
-        check_arrival(receiver, command, 1_200, queries=50)
+            seconds = order(port, orders, 20, queries=50)
+        assert seconds < int(duration_s) + 1, f"the application has taken {seconds} s"
+        check_arrival(receiver, command, orders, queries=50)
     assert all(row["refused"] == 0 for row in cluster.get(1, "/v1/tracing/export")["signals"])
 
 
@@ -165,7 +166,7 @@ def main() -> None:
     cluster, receiver = Cluster(), Receiver()
     cases = {case.__name__: case for case in [express, instrument, load, outage, fields]}
     cluster.up("--nodes", 1, "--otlp", receiver.url)
-    cases[sys.argv[3]](cluster, receiver)
+    cases[sys.argv[3]](cluster, receiver, *sys.argv[4:])
 
 
 if __name__ == "__main__":

@@ -84,3 +84,11 @@ fn named(cluster: &Cluster, what: &str) -> Result<u64> {
         appended += 1;
     }
 }
+
+/// Only the image for tests can be made to lie.
+pub fn is_not_shipped(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "1"])?;
+    ensure!(cluster.shell(1, "help")?.contains("bft status"), "the node has no ledger");
+    ensure!(!cluster.shell(1, "help")?.contains("adversary"), "the node offers to lie");
+    cluster.fails(&["sh", "1", "bft adversary silent"], &[]).map(drop)
+}

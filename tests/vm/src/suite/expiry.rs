@@ -16,10 +16,11 @@ const SUSPENDED: Duration = Duration::from_secs(25);
 /// How far the cluster's date may be from the host's: its clocks show whole seconds.
 const DATE_ERROR_MAX_S: u64 = 3;
 
-/// Starts QEMU with a real-time clock that is 400 days ahead. It is first in `PATH`, and removes itself.
-const QEMU_AHEAD: &str = r#"#!/bin/sh
+/// Starts QEMU with a real-time clock that shows the date in `DATE`. It is first in `PATH`, and removes
+/// itself.
+const QEMU_AT_DATE: &str = r#"#!/bin/sh
 PATH=${PATH#*:}
-exec qemu-system-x86_64 "$@" -rtc "base=$(date -u -d '+400 days' +%FT%T)"
+exec qemu-system-x86_64 "$@" -rtc "base=$(date -u -d "$DATE" +%FT%T)"
 "#;
 
 /// A key with a time to live.
@@ -123,14 +124,36 @@ pub fn suspended(world: &mut World) -> Result<()> {
     Ok(())
 }
 
+/// A real-time clock that has lost its date is reported as being in the past.
+pub fn lost_date(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    cluster.control("kill", 3)?;
+    start_at(&cluster, 3, "1970-01-01")?;
+    wait::until("the clock is reported", WITHIN, || {
+        let warning = cluster.raft(1)?["clock_skew"].to_string();
+        ensure!(warning.contains("node 3") && warning.contains("behind"), "{warning}");
+        Ok(true)
+    })?;
+    check_dates(&cluster)
+}
+
 fn start_ahead(cluster: &Cluster, node: u16) -> Result<()> {
+    start_at(cluster, node, "+400 days")
+}
+
+/// `date` is as the program of that name takes it.
+fn start_at(cluster: &Cluster, node: u16, date: &str) -> Result<()> {
     let folder = std::path::absolute(cluster.folder().join("ahead"))?;
     fs::create_dir_all(&folder)?;
     let program = folder.join("qemu-system-x86_64");
-    fs::write(&program, QEMU_AHEAD)?;
+    fs::write(&program, QEMU_AT_DATE)?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
     let path = format!("{}:{}", folder.display(), std::env::var("PATH")?);
-    let status = cluster.command(&["start", &node.to_string()]).env("PATH", path).status()?;
+    let status = cluster
+        .command(&["start", &node.to_string()])
+        .env("PATH", path)
+        .env("DATE", date)
+        .status()?;
     ensure!(status.success(), "node {node} does not start");
     Ok(fs::remove_dir_all(folder)?)
 }

@@ -16,9 +16,10 @@ pub fn instrument(world: &mut World) -> Result<()> {
     program(world, "applications", &["instrument"])
 }
 
-/// 1,000 spans per second for a minute, with each protocol.
+/// 1,000 spans per second for a while, with each protocol.
 pub fn load(world: &mut World) -> Result<()> {
-    program(world, "applications", &["load"])
+    let seconds = world.soak(15, 60).to_string();
+    program(world, "applications", &["load", &seconds])
 }
 
 /// The collector is unavailable for a while.

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use harness::{ELECTION_WITHIN, wait};
 use nix::sys::signal::{Signal, kill};
 
-use super::rolling::LAST_RELEASED;
+use super::rolling::SECOND_RELEASE;
 use super::{World, require_file, require_guests};
 
 /// The founders of a ledger with fixed members are replaced one by one.
@@ -48,8 +48,8 @@ pub fn founders(world: &mut World) -> Result<()> {
 /// A founder that took over a state has as many entries as the others, but is no copy of them until it has
 /// fetched them. Release 0.2.0 never does.
 pub fn gaps(world: &mut World) -> Result<()> {
-    require_file(LAST_RELEASED, "the released image: scripts/peers/release 2348381")?;
-    let cluster = world.boot(&["--image", LAST_RELEASED])?;
+    require_file(SECOND_RELEASE, "the released image: scripts/peers/release 0.2.0")?;
+    let cluster = world.boot(&["--image", SECOND_RELEASE])?;
     cluster.run(&["add"])?;
     cluster.control("kill", 3)?;
     (0..200).try_for_each(|_| cluster.append_retrying(1, "entry").map(drop))?;

@@ -17,7 +17,7 @@ use super::upgrade::{self, NODES};
 use super::{World, require_file, require_guests};
 
 const RELEASED: &str = "target/peers/coterie-7b64c7b";
-pub(super) const LAST_RELEASED: &str = "target/peers/coterie-2348381";
+pub(super) const SECOND_RELEASE: &str = "target/peers/coterie-2348381";
 const CURRENT: &str = "target/coterie-node";
 const COUNTER: &str = "upgrade:counter";
 
@@ -69,10 +69,10 @@ pub fn from_release(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// Nodes of the last release and of this version in one cluster, with each as the leader.
-pub fn from_last_release(world: &mut World) -> Result<()> {
-    require_file(LAST_RELEASED, "the released image: scripts/peers/release 2348381")?;
-    let cluster = world.boot(&["--image", LAST_RELEASED])?;
+/// Nodes of release 0.2.0 and of this version in one cluster, with each as the leader.
+pub fn from_second_release(world: &mut World) -> Result<()> {
+    require_file(SECOND_RELEASE, "the released image: scripts/peers/release 0.2.0")?;
+    let cluster = world.boot(&["--image", SECOND_RELEASE])?;
     ensure!(cluster.append(2, "entry")? == 1, "the ledger is not empty");
     under_load(&cluster, &[1, 2, 3], || {
         ensure!(
@@ -97,10 +97,10 @@ pub fn from_last_release(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// From twelve replicas on, a few vouch for each decision, which those of the last release know nothing of.
+/// From twelve replicas on, a few vouch for each decision, which those of release 0.2.0 know nothing of.
 pub fn large_ledger(world: &mut World) -> Result<()> {
-    require_file(LAST_RELEASED, "the released image: scripts/peers/release 2348381")?;
-    let cluster = world.boot(&["--nodes", "12", "--image", LAST_RELEASED])?;
+    require_file(SECOND_RELEASE, "the released image: scripts/peers/release 0.2.0")?;
+    let cluster = world.boot(&["--nodes", "12", "--image", SECOND_RELEASE])?;
     let append = |node| cluster.append(node, "entry").map(drop);
     std::thread::scope(|scope| {
         let upgrade = scope.spawn(|| run(&cluster, &["--image", CURRENT]));

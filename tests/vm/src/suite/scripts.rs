@@ -118,3 +118,17 @@ fn machines_appear(cluster: &Cluster) -> Result<()> {
         Ok(leftovers::in_cluster(&cluster.name).len() >= 4)
     })
 }
+
+/// A cluster with an image of its own starts in a checkout that cannot build one.
+pub fn own_image(world: &mut World) -> Result<()> {
+    let image = std::path::absolute(world.folder.join("own"))?;
+    std::fs::copy("target/coterie-node", &image)?;
+    let cluster = world.boot(&["--nodes", "1", "--image", &image.to_string_lossy()])?;
+    cluster.run(&["down"])?;
+    let tools = std::env::var("COTERIE_TOOLS").unwrap_or("target/tools".into());
+    let mut up = std::process::Command::new(format!("{tools}/coterie"));
+    harness::program::run(
+        up.args(["--name", &cluster.name, "up"]).env("COTERIE_ROOT", &world.folder),
+    )?;
+    cluster.write(1, "key", "value")
+}

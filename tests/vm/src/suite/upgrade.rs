@@ -1,6 +1,6 @@
 //! Upgrades: the current image boots the disks of an earlier release and serves everything that they contain.
 //!
-//! `data/7b64c7b.tar.gz` is a cluster that release 7b64c7b created for this test. Three nodes with a snapshot
+//! [`ARCHIVE`] is a cluster that release 0.1.0 created for this test. Three nodes with a snapshot
 //! every 100 entries stored [`KEYS`] keys, a counter, a binary key, a key with an expiry date, and
 //! [`ENTRIES`] ledger entries; then node 2 was removed and node 4 was added. The archive includes the
 //! ledger's secret keys, which were generated for this purpose and protect nothing.
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{World, containers};
 
-const ARCHIVE: &str = "tests/vm/data/7b64c7b.tar.gz";
+const ARCHIVE: &str = "tests/releases/0.1.0/small.tar.gz";
 pub(super) const NODES: [u16; 3] = [1, 3, 4];
 /// Key `key:N` has the value `value N`; every seventh was deleted.
 const KEYS: usize = 300;

@@ -20,6 +20,18 @@ pub fn program(world: &mut World, name: &str) -> Result<()> {
     run(world, &cluster, Command::new(RUN).args(["store", name]))
 }
 
+/// Random requests get the same answers as from etcd.
+pub fn differential(world: &mut World) -> Result<()> {
+    let (cluster, count) = (world.boot(&[])?, world.soak(6_000, 100_000).to_string());
+    run(world, &cluster, Command::new(RUN).args(["store", "differential", "--count", &count]))
+}
+
+/// Connections and calls are left in every way.
+pub fn abandoned(world: &mut World) -> Result<()> {
+    let (cluster, count) = (world.boot(&[])?, world.soak(2_000, 10_000).to_string());
+    run(world, &cluster, Command::new(RUN).args(["store", "abandoned", &count]))
+}
+
 /// The most costly requests, on nodes with so many MiB.
 pub fn overload(world: &mut World, memory: &str) -> Result<()> {
     let cluster = world.boot(&["--memory", memory])?;

@@ -95,6 +95,20 @@ impl Bench {
         ensure!(status == 200, "{method} {route}: {status} {text}");
         Ok(serde_json::from_str(&text)?)
     }
+
+    /// Like [`Self::machine`], and checks the response against the OpenAPI file.
+    fn as_documented(&self, method: &str, route: &str, body: &[u8]) -> Result<Value> {
+        let response = self.machine(method, route, body)?;
+        let mut check = Command::new("/usr/bin/python3");
+        check.args(["tests/vm/clients/openapi.py", "--response", method]);
+        let status = check.args([format!("/v1/machine{route}"), response.to_string()]).status()?;
+        crate::suite::require(
+            status.code() != Some(crate::suite::SKIPPED),
+            "scripts/setup --openapi",
+        )?;
+        ensure!(status.success(), "{method} {route} is not as documented: {response}");
+        Ok(response)
+    }
 }
 
 /// The image is written to a larger disk that was used before, which is enlarged later. Each machine is
@@ -216,14 +230,14 @@ pub fn trial(world: &mut World) -> Result<()> {
         status == 400 && bench.machine("GET", "", &[])?["spare_image"].is_null(),
         "{status} {text}"
     );
-    let new = bench.machine("PUT", &route, &image)?["spare_image"].clone();
+    let new = bench.as_documented("PUT", &route, &image)?["spare_image"].clone();
     let runs = |id: &Value| {
         wait::until("it runs the image", BOOTS_WITHIN, || {
             Ok(bench.machine("GET", "", &[])?["image"] == *id)
         })
     };
     let begin = |seconds: u32| {
-        bench.machine("POST", &format!("/image/try?seconds={seconds}"), &[])?;
+        bench.as_documented("POST", &format!("/image/try?seconds={seconds}"), &[])?;
         let _ = bench.request("POST", "/v1/shell", b"reboot");
         runs(&new)
     };
@@ -232,7 +246,7 @@ pub fn trial(world: &mut World) -> Result<()> {
     drop(guest);
     guest = boot(2)?;
     runs(&old).and_then(|()| begin(8))?;
-    bench.machine("POST", "/image/confirm", &[])?;
+    bench.as_documented("POST", "/image/confirm", &[])?;
     wait::sleep(std::time::Duration::from_secs(10))?;
     ensure!(guest.printed().matches("on trial").count() == 1, "{}", guest.printed());
     runs(&new)?;

@@ -4,12 +4,12 @@ pub mod boot_disk;
 pub mod buttons;
 mod guest;
 pub mod kvm;
-mod lone;
+pub mod lone;
 pub mod machines;
 pub mod paths;
 pub mod routed;
 mod saved;
-mod site;
+pub mod site;
 
 use std::fs::{self, File};
 use std::path::Path;

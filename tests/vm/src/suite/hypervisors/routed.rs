@@ -24,7 +24,8 @@ fn found(world: &mut World) -> Result<Site> {
     found_with(world, &["--open"])
 }
 
-fn found_with(world: &mut World, options: &[&str]) -> Result<Site> {
+/// Exports three nodes with these options, and waits until they are healthy.
+pub fn found_with(world: &mut World, options: &[&str]) -> Result<Site> {
     require_uefi()?;
     require_guests()?;
     let mut site = Site::new(world)?;
@@ -41,7 +42,8 @@ fn found_with(world: &mut World, options: &[&str]) -> Result<Site> {
     Ok(site)
 }
 
-fn start(site: &mut Site, node: u16) -> Result<()> {
+/// Starts a machine, after killing it if it runs.
+pub fn start(site: &mut Site, node: u16) -> Result<()> {
     site.start(node, MODELS[usize::from(node) - 1])
 }
 

@@ -13,12 +13,12 @@ use crate::suite::migration::WITHIN;
 use crate::suite::{NODES, World, require_guests};
 
 const BUSY_PROCESSES: usize = 12;
-const BUSY_SECONDS: u64 = 300;
 
 /// Twelve guests and twelve processes of the host only compute. Nothing restarts, and nobody is elected.
 pub fn busy_host(world: &mut World) -> Result<()> {
     require_guests()?;
-    let seconds = std::env::var("BUSY_SECONDS").map_or(Ok(BUSY_SECONDS), |text| text.parse())?;
+    let seconds =
+        std::env::var("BUSY_SECONDS").map_or(Ok(world.soak(45, 300)), |text| text.parse())?;
     let cluster = &world.boot(&[])?;
     cluster.run(&worker("web", "--replicas 3"))?;
     let before = identities(cluster)?;

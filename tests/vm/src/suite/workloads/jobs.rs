@@ -14,6 +14,9 @@ pub fn run_again(world: &mut World) -> Result<()> {
     require_guests()?;
     let cluster = &world.boot(&[])?;
     let job = worker("job", "--no-port --restart never --no-move job");
+    // No node has joined the scheduler yet.
+    cluster.warns(&[&job[..], &["--dry-run"]].concat(), &["no placement was tried"])?;
+    ensure!(!cluster.run(&["images"])?.contains("job"), "the dry run has uploaded the image");
     for (words, runs) in [(&job[..], "()"), (&job, "()()"), (&["restart", "job"], "()()()")] {
         cluster.run(words)?;
         wait_for_end(cluster, runs)?;
