@@ -204,7 +204,8 @@ impl Containers {
         self.endings.follow(self.scheduler.state());
         let state = self.scheduler.state();
         self.logs.prune(state, self.id.into(), &self.runs);
-        self.tunnels.handle_state(&self.scheduler, now);
+        let keeps_running_here = |(node, epoch)| node == self.id && self.runs.keeps_running(epoch);
+        self.tunnels.handle_state(&self.scheduler, &keeps_running_here, now);
         // While it has its allocation, a replica that starts again finds its program. If the store
         // waits for memory, the state is behind, and the allocation may be gone.
         let host = state.room().host(self.id.into()).filter(|_| !self.memory.is_recalled);

@@ -262,6 +262,11 @@ impl RunningReplicas {
     }
 
     /// The same as [`RunningReplicas::touch`], by the epoch.
+    /// Whether this epoch has a program here that goes on without a lease.
+    pub(super) fn keeps_running(&self, epoch: Epoch) -> bool {
+        self.of_epoch(epoch).is_some_and(|id| self.runs[&id].assignment.keeps_running())
+    }
+
     pub(super) fn touch_epoch(&mut self, epoch: Epoch) -> Option<&mut RunningReplica> {
         self.touch(self.of_epoch(epoch)?)
     }

@@ -181,6 +181,25 @@ fn without_a_majority_a_replica_may_keep_serving_but_cannot_use_the_store() {
 }
 
 #[test]
+fn a_replica_that_keeps_running_keeps_its_connections_when_the_majority_is_back() {
+    let mut world = World::with_three_nodes();
+    let read_again = "(drop (call $read (local.get $fd)))";
+    let settings = json!({ "replicas": 3, "without_majority": "keep_running" });
+    run(&mut world, "kept", &server_with(200, "ok", "", read_again), settings);
+    world.pass_ms(2_000);
+    world.is_cut_off = true;
+    world.pass_ms(17_000);
+    let connection = world.connect_many(mesh::MESH_PORT, 1)[0];
+    let all_but_one_byte = "POST / HTTP/1.1\r\nHost: kept\r\nContent-Length: 2\r\n\r\na";
+    assert_eq!(world.send(connection, all_but_one_byte), "");
+
+    world.is_cut_off = false;
+    world.pass_ms(5_000);
+    assert_eq!(world.send(connection, ""), "", "the request is still waiting");
+    assert_eq!(statuses(&world.send(connection, "b")), ["200"]);
+}
+
+#[test]
 fn a_damaged_image_does_not_start_whether_or_not_it_is_valid() {
     for damaged in [&b"\0asm"[..], b"200 OK"] {
         let mut world = World::with_containers();

@@ -187,7 +187,13 @@ impl ClientEnds {
     }
 
     /// Follows migrations, and resets the tunnels to owners whose sessions have ended: they may still run.
-    pub(super) fn follow(&mut self, state: &State, now: Instant) {
+    /// A program that `keeps_running_here` keeps its tunnels, because this node resets them when it stops it.
+    pub(super) fn follow(
+        &mut self,
+        state: &State,
+        keeps_running_here: &dyn Fn(Route) -> bool,
+        now: Instant,
+    ) {
         self.announced
             .retain(|origin, it| route_of(state, *origin).is_some_and(|own| own.1 < it.1));
         self.visit(&mut |client_end| match route_of(state, client_end.origin) {
@@ -195,6 +201,7 @@ impl ClientEnds {
                 client_end.seen = state.index();
                 client_end.reroute(route, now)
             }
+            None if keeps_running_here(client_end.route) => false,
             // The last output of a replica that has ended may be under way.
             None => {
                 let owner = state.nodes().get(&client_end.route.0.into());

@@ -121,8 +121,13 @@ impl Tunnels {
         self.calls.handle_closed(id);
     }
 
-    pub(super) fn handle_state(&mut self, scheduler: &Scheduler, now: Instant) {
-        self.client_ends.follow(scheduler.state(), now);
+    pub(super) fn handle_state(
+        &mut self,
+        scheduler: &Scheduler,
+        keeps_running_here: &dyn Fn(client_ends::Route) -> bool,
+        now: Instant,
+    ) {
+        self.client_ends.follow(scheduler.state(), keeps_running_here, now);
     }
 
     /// A node says that it runs a replica from now on, or again. The log here may not know that yet.
