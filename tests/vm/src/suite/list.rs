@@ -165,7 +165,7 @@ pub const AREAS: &[Area] = &[
         full("rings", 90, networks::rings),
         full("link", 120, networks::link),
         full("packed", 90, networks::packed),
-        full("bridge", 60, networks::bridge),
+        full("bridge", 90, networks::bridge),
         full("ovs", 90, networks::ovs).alone(),
         full("shared-ovs", 150, networks::shared_ovs).alone(),
         full("narrow-path", 90, hypervisors::paths::between_nodes),

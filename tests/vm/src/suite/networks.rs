@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, program, wait};
 
+use super::hypervisors::paths::Namespace;
 use super::{World, gateway, other_nodes, require, require_file, require_root};
 use crate::qmp;
 
@@ -53,7 +54,21 @@ pub fn bridge(world: &mut World) -> Result<()> {
     survives_its_leader(&cluster)?;
     cluster.fails(&["partition", "1|2,3"], &["--net bridge"])?;
     cluster.run(&["down"])?;
-    has_no_namespace(&cluster)
+    has_no_namespace(&cluster)?;
+    leaves_an_older_namesake_alone(&cluster)
+}
+
+/// Up to 0.2.0, a namespace had only the name of its cluster. It is removed once nobody uses it.
+fn leaves_an_older_namesake_alone(cluster: &Cluster) -> Result<()> {
+    let older = Namespace::make(format!("coterie-{}", cluster.name))?;
+    let its_node = older.0.tap("node1")?;
+    cluster.up(&[])?;
+    cluster.expect(&[1, 2, 3], "x", "after")?;
+    cluster.run(&["down"])?;
+    program::run(Command::new("ip").args(["-n", &older.1, "link", "show", "node1"]))?;
+    drop(its_node);
+    cluster.run(&["down"])?;
+    has_no_namespace(cluster)
 }
 
 /// The cluster's own Open vSwitch with DPDK, which also supports packed virtqueues.

@@ -98,7 +98,7 @@ pub fn stop(description: &Description) -> anyhow::Result<()> {
     }
     match description.net {
         Net::Ovs => ovs::stop(description)?,
-        Net::Bridge => namespace::remove(&namespace::name(description)),
+        Net::Bridge => namespace::leave(description),
         Net::Switch | Net::Socket => {}
     }
     Ok(())

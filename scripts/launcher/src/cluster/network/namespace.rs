@@ -7,14 +7,36 @@ use std::process::Command;
 use anyhow::Context;
 use nix::sched::{CloneFlags, setns};
 
+use crate::cluster::process;
 use crate::cluster::state::Description;
 
-/// The name of a cluster's namespace. It has the ID, because clusters in different state directories can
-/// have the same name. A cluster that a release has started keeps its namespace until `down`.
+/// The name of the current cluster's namespace. A cluster that 0.2.0 or earlier has started keeps its namespace
+/// while any of its processes runs.
 pub(super) fn name(description: &Description) -> String {
-    let released = format!("coterie-{}", description.name);
-    let own = format!("{released}.{}", description.id);
-    if file(&released).exists() && !file(&own).exists() { released } else { own }
+    let (own, old) = (own_name(description), old_name(description));
+    let is_in_old =
+        !file(&own).exists() && file(&old).exists() && !process::running(Path::new(".")).is_empty();
+    if is_in_old { old } else { own }
+}
+
+/// It has the ID, because clusters in different state directories can have the same name.
+fn own_name(description: &Description) -> String {
+    format!("{}.{}", old_name(description), description.id)
+}
+
+fn old_name(description: &Description) -> String {
+    format!("coterie-{}", description.name)
+}
+
+/// Removes the namespace of a cluster whose processes have ended.
+pub(super) fn leave(description: &Description) {
+    remove(&own_name(description));
+    // This one may belong to a namesake. A TAP device has a carrier while a process has it open.
+    let old = old_name(description);
+    let taps = output(Command::new("ip").args(["-n", &old, "link", "show", "type", "tun"]));
+    if taps.is_ok_and(|taps| !taps.contains("LOWER_UP")) {
+        remove(&old);
+    }
 }
 
 fn file(name: &str) -> PathBuf {

@@ -82,7 +82,7 @@ pub(super) fn stop(description: &Description) -> anyhow::Result<()> {
             process::end(&[*pid], true)?;
         }
     }
-    namespace::remove(&namespace::name(description));
+    namespace::leave(description);
     // The next start creates these files again.
     let _ = std::fs::remove_dir_all(FOLDER);
     Ok(())
