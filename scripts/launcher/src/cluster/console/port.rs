@@ -163,9 +163,9 @@ impl Port {
         self.pipe.unsent.extend(format!("{tag} {command}\n").bytes());
     }
 
-    /// Sends and receives once. Output for people is appended to `text`.
-    pub(super) fn exchange(&mut self, text: &mut Vec<u8>) -> Result<Vec<Frame>, Closed> {
-        Ok(self.splitter.take(&self.pipe.exchange()?, text))
+    /// Returns the frames that `received` completes. Output for people is appended to `text`.
+    pub(super) fn split(&mut self, received: &[u8], text: &mut Vec<u8>) -> Vec<Frame> {
+        self.splitter.take(received, text)
     }
 
     /// Waits for an answer until `deadline`, or for as long as one keeps arriving. Ignores all other output.
@@ -176,7 +176,8 @@ impl Port {
     ) -> anyhow::Result<Option<Answer>> {
         loop {
             let before = self.splitter.partial_bytes();
-            let frames = self.exchange(&mut Vec::new())?;
+            let received = self.pipe.exchange()?;
+            let frames = self.split(&received, &mut Vec::new());
             if self.splitter.partial_bytes() > before {
                 deadline = deadline.max(clock::now() + ATTEMPT_TIMEOUT);
             }

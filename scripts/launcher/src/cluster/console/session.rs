@@ -178,11 +178,10 @@ impl Session {
 
     /// Sends and receives once, for this user and for a guest.
     fn exchange(&mut self, admits_guests: bool) -> anyhow::Result<()> {
-        let mut text = Vec::new();
-        let frames = self.port.exchange(&mut text)?;
-        let requests = self.sharing.exchange(&frames, admits_guests);
+        let (received, mut text) = (self.port.pipe.exchange()?, Vec::new());
+        let requests = self.sharing.exchange(&received, admits_guests);
         self.port.pipe.unsent.extend(requests);
-        for frame in frames {
+        for frame in self.port.split(&received, &mut text) {
             match self.awaited.as_ref().and_then(|awaited| frame.answer(&awaited.tag)) {
                 Some(answer) => self.take_answer(&answer, &frame),
                 None if frame.bytes[1..].starts_with(TAG_PREFIX.as_bytes()) => {}
@@ -295,5 +294,39 @@ impl Session {
         let Some((count, first)) = &self.failures else { return Ok(ExitCode::SUCCESS) };
         eprintln!("{count} of {} lines failed; the first is {first}", self.lines);
         Ok(ExitCode::FAILURE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read};
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    /// A port on which a node has answered the greeting, and the node's end of it.
+    fn greeted_port() -> (Port, UnixStream) {
+        let (ours, mut node) = UnixStream::pair().unwrap();
+        let port = std::thread::spawn(|| Port::greet(ours).unwrap());
+        let mut request = String::new();
+        BufReader::new(&node).read_line(&mut request).unwrap();
+        write!(node, "\x02{}\r\n\x030\r\n", request[1..].trim_end()).unwrap();
+        (port.join().unwrap(), node)
+    }
+
+    #[test]
+    fn a_guest_sees_that_a_long_answer_keeps_arriving() {
+        let folder = tempfile::tempdir().unwrap();
+        let (socket, (port, mut node)) = (folder.path().join("serial"), greeted_port());
+        let mut session = Session::new(port, Sharing::open(&socket).unwrap());
+        let mut guest = sharing::connect(&socket).unwrap();
+        guest.set_read_timeout(Some(REPLY_TIMEOUT)).unwrap();
+
+        let start = *b"\x02x01\r\nthe first of many lines\r\n";
+        node.write_all(&start).unwrap();
+        session.exchange(true).unwrap();
+        let mut passed_on = start.map(|_| 0);
+        guest.read_exact(&mut passed_on).unwrap();
+        assert_eq!(passed_on, start);
     }
 }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use nix::poll::{PollFd, PollFlags};
 
-use super::frames::Frame;
 use super::port::{self, Pipe};
 
 fn path_beside(socket: &Path) -> PathBuf {
@@ -50,15 +49,16 @@ impl Sharing {
         }
     }
 
-    /// Passes `answers` to the guest, and returns its requests. They are complete, so that they do not mix
-    /// with keys. A new guest is only admitted if `is_open`.
-    pub(super) fn exchange(&mut self, answers: &[Frame], is_open: bool) -> Vec<u8> {
+    /// Passes the node's `output` to the guest at once, because it waits for a long answer only while that keeps
+    /// arriving. Returns its requests, which are complete, so that they do not mix with keys. A new guest is only
+    /// admitted if `is_open`.
+    pub(super) fn exchange(&mut self, output: &[u8], is_open: bool) -> Vec<u8> {
         if self.guest.is_none() && is_open {
             let accepted = self.listener.accept().and_then(|(stream, _)| Pipe::new(stream));
             self.guest = accepted.ok().map(|pipe| (pipe, Vec::new()));
         }
         let Some((pipe, received)) = &mut self.guest else { return Vec::new() };
-        pipe.unsent.extend(answers.iter().flat_map(|frame| &frame.bytes));
+        pipe.unsent.extend(output);
         let Ok(bytes) = pipe.exchange() else {
             self.guest = None;
             return Vec::new();
