@@ -213,3 +213,14 @@ fn without_effect(cluster: Option<&Description>, options: &up::Options) -> Vec<S
     let given = given.into_iter().filter(|(_, is_given)| *is_given);
     given.map(|(name, _)| format!("{name} has no effect on exported nodes")).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_note_names_the_clients_that_need_no_user() {
+        assert!(not_locked(token::Http::Open).contains("with a Redis, etcd or HTTP client,"));
+        assert!(not_locked(token::Http::Token).contains("with a Redis client,"));
+    }
+}

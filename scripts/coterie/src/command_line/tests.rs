@@ -30,6 +30,7 @@ fn commands_and_their_options() {
         ("up --packed --reads lease", "Some(Lease) .. is_packed: Some(true)"),
         ("up --services bft --accel tcg", "Some(Bft) .. Some(Tcg)"),
         ("up --nodes 1 --nodes=2 --append -x", "nodes: Some(2) .. append: Some(\"-x\")"),
+        ("export libvirt a --mtu 8KiB", "mtu: Some(8192)"),
         ("partition 1,2|3", "groups: \"1,2|3\""),
         ("link 1 2 --drop 5% --delay 20", "drop: 50, delay: 20"),
         ("remove 4 --keep-disk", "keeps_disk: true"),
