@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from cluster import ROOT, STATE, Cluster
+from cluster import IN_CHECKOUT, ROOT, STATE, Cluster
 
 NAME = "cluster.tar.xz"
 FOLDER = "release"
@@ -31,7 +31,7 @@ def unpack(source: Path, files: Path, cluster: Cluster) -> None:
     is_in_checkout = description["image"].startswith("@CHECKOUT@/target/cluster/")
     description["image"] = description["image"].replace("@CHECKOUT@", str(ROOT))
     settings.write_text(json.dumps(description | {"name": cluster.name, "port_base": cluster.port_base}))
-    clusters = ROOT / "target/cluster" if is_in_checkout else STATE
+    clusters = IN_CHECKOUT if is_in_checkout else STATE
     clusters.mkdir(parents=True, exist_ok=True)
     # Unlike Python's functions, this keeps the holes of disks when it has to copy them.
     subprocess.run(["mv", "-T", files / FOLDER, clusters / cluster.name], check=True)

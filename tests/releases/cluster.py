@@ -12,6 +12,8 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 # Clusters of tests are not in the user's home directory.
 STATE = Path(os.environ.setdefault("XDG_STATE_HOME", str(ROOT / "target/test-state"))) / "coterie"
+# Where the first releases kept their clusters.
+IN_CHECKOUT = ROOT / "target/cluster"
 HOST = "127.0.0.1"
 TIMEOUT_S = 30
 HTTP_OFFSET = 1_000
@@ -52,6 +54,9 @@ class Cluster:
 
     def __init__(self, name: str, port_base: int) -> None:
         self.name, self.port_base = name, port_base
+
+    def exists(self) -> bool:
+        return any((clusters / self.name).exists() for clusters in (STATE, IN_CHECKOUT))
 
     def attempt(self, *words: object) -> subprocess.CompletedProcess[str]:
         """Runs a command of `coterie` that may fail."""

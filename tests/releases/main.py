@@ -5,6 +5,7 @@ Each command starts a cluster of its own, and deletes it. The exit status is 0 i
 
 import argparse
 import json
+import os
 import subprocess
 import sys
 import tempfile
@@ -66,7 +67,7 @@ def record(cluster: Cluster, folder: Path) -> list[str]:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/releases/run", description=__doc__)
-    parser.add_argument("--name", default="release", help="the name of the cluster")
+    parser.add_argument("--name", default=f"release-{os.getpid()}", help="a name that no cluster has")
     parser.add_argument("--port-base", type=int, default=23_100, help="its base of ports")
     parser.add_argument("--folder", type=Path, default=Path(__file__).parent, help="where releases are")
     commands = parser.add_subparsers(dest="command", required=True)
@@ -82,8 +83,9 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> int:
     arguments = parse_arguments()
     cluster, folder = Cluster(arguments.name, arguments.port_base), arguments.folder.resolve()
+    if cluster.exists():
+        sys.exit(f"the cluster '{cluster.name}' exists, and would be deleted; choose another --name")
     try:
-        cluster.run("down", "--wipe")
         if arguments.command == "names":
             problems = missing_names(cluster, folder)
         elif arguments.command == "open":

@@ -80,6 +80,26 @@ fn the_setup_removes_no_package() {
     assert!(matches!(of_qemu[..], [call] if call.contains("-backports")), "{calls}");
 }
 
+/// Git is replaced by a script that provides a release. Its "image" is what APT would be told while it builds.
+#[test]
+fn the_setup_of_a_release_removes_no_package() {
+    let checkout = Checkout::new("release");
+    write_script(&checkout.0.join("scripts/setup"), "");
+    let release = checkout.0.join("release");
+    fs::create_dir_all(release.join("scripts")).unwrap();
+    let build = r#"cd "${0%/scripts/*}" && mkdir target && cp "$APT_CONFIG" target/coterie-node"#;
+    write_script(&release.join("scripts/image"), build);
+    let archive = format!("[ $1 != archive ] || tar -c -C '{}' scripts", release.display());
+    let path = [checkout.replace("git", &archive), "/usr/bin".into()];
+
+    let mut command = Command::new(checkout.0.join("scripts/peers/release"));
+    command.arg("abc").env("PATH", std::env::join_paths(path).unwrap()).env_remove("APT_CONFIG");
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let told = fs::read_to_string(checkout.0.join("target/peers/coterie-abc")).unwrap();
+    assert_eq!(told, "APT::Get::Remove \"false\";\n");
+}
+
 /// With `CDPATH`, `cd images` may change to the images of another checkout.
 #[test]
 fn the_image_is_built_in_the_right_checkout() {

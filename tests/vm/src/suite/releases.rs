@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 
 use super::World;
 
@@ -22,11 +23,22 @@ pub fn is_recorded(world: &mut World) -> Result<()> {
     for words in [&["record", "9.9.9"][..], &["open", "9.9.9"], &["names"]] {
         run(world, &[&["--folder", &folder], words].concat())?;
     }
+    spares_a_namesake(world)
+}
+
+/// The checks delete their cluster, so they refuse the name of one that exists.
+fn spares_a_namesake(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "1"])?;
+    ensure!(run_as(&cluster, &["names"]).is_err(), "an existing cluster was used");
+    ensure!(cluster.disk(1).exists(), "an existing cluster was deleted");
     Ok(())
 }
 
 fn run(world: &mut World, words: &[&str]) -> Result<()> {
-    let cluster = world.cluster()?;
+    run_as(&world.cluster()?, words)
+}
+
+fn run_as(cluster: &Cluster, words: &[&str]) -> Result<()> {
     let mut command = Command::new("tests/releases/run");
     command.args(["--name", &cluster.name, "--port-base", &cluster.port_base.to_string()]);
     let status = command.args(words).status()?;
