@@ -180,11 +180,13 @@ fn without_a_majority_a_replica_may_keep_serving_but_cannot_use_the_store() {
     assert_eq!(ask(&mut world, "kept", 6), ["00"; 6]);
 }
 
-#[test]
-fn a_replica_that_keeps_running_keeps_its_connections_when_the_majority_is_back() {
-    let mut world = World::with_three_nodes();
+/// Node 1 is cut off, and a replica that keeps running there waits for the last byte of a request. Then the
+/// majority is back. Only node 1 is in the zone `edge`.
+fn heal_during_a_request(mut settings: serde_json::Value) -> (World, net::host::ConnectionId) {
+    let zone = |number| if number == 1 { "coterie.zone=edge".into() } else { String::new() };
+    let mut world = World::with_three_nodes_each(&zone);
     let read_again = "(drop (call $read (local.get $fd)))";
-    let settings = json!({ "replicas": 3, "without_majority": "keep_running" });
+    settings["without_majority"] = json!("keep_running");
     run(&mut world, "kept", &server_with(200, "ok", "", read_again), settings);
     world.pass_ms(2_000);
     world.is_cut_off = true;
@@ -192,11 +194,23 @@ fn a_replica_that_keeps_running_keeps_its_connections_when_the_majority_is_back(
     let connection = world.connect_many(mesh::MESH_PORT, 1)[0];
     let all_but_one_byte = "POST / HTTP/1.1\r\nHost: kept\r\nContent-Length: 2\r\n\r\na";
     assert_eq!(world.send(connection, all_but_one_byte), "");
-
     world.is_cut_off = false;
     world.pass_ms(5_000);
+    (world, connection)
+}
+
+#[test]
+fn a_replica_that_is_adopted_keeps_its_connections() {
+    let only_here = json!({ "placement": { "labels": { "zone": ["edge"] } } });
+    let (mut world, connection) = heal_during_a_request(only_here);
     assert_eq!(world.send(connection, ""), "", "the request is still waiting");
     assert_eq!(statuses(&world.send(connection, "b")), ["200"]);
+}
+
+#[test]
+fn a_replica_that_was_replaced_leaves_no_client_waiting() {
+    let (mut world, connection) = heal_during_a_request(json!({ "replicas": 3 }));
+    assert_eq!(statuses(&world.send(connection, "")), ["502"]);
 }
 
 #[test]
