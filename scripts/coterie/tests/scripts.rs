@@ -80,7 +80,7 @@ fn the_setup_removes_no_package() {
     assert!(matches!(of_qemu[..], [call] if call.contains("-backports")), "{calls}");
 }
 
-/// Git is replaced by a script that provides a release. Its "image" is what APT would be told while it builds.
+/// Git is replaced by a script that provides a release, whose "image" is the configuration of APT.
 #[test]
 fn the_setup_of_a_release_removes_no_package() {
     let checkout = Checkout::new("release");

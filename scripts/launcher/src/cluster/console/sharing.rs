@@ -49,9 +49,9 @@ impl Sharing {
         }
     }
 
-    /// Passes the node's `output` to the guest at once, because it waits for a long answer only while that keeps
-    /// arriving. Returns its requests, which are complete, so that they do not mix with keys. A new guest is only
-    /// admitted if `is_open`.
+    /// Passes the node's `output` to the guest at once, because it waits for a long answer only while that
+    /// keeps arriving. Returns its requests, which are complete, so that they do not mix with keys. A new
+    /// guest is only admitted if `is_open`.
     pub(super) fn exchange(&mut self, output: &[u8], is_open: bool) -> Vec<u8> {
         if self.guest.is_none() && is_open {
             let accepted = self.listener.accept().and_then(|(stream, _)| Pipe::new(stream));

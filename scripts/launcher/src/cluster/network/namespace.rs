@@ -10,8 +10,8 @@ use nix::sched::{CloneFlags, setns};
 use crate::cluster::process;
 use crate::cluster::state::Description;
 
-/// The name of the current cluster's namespace. A cluster that 0.2.0 or earlier has started keeps its namespace
-/// while any of its processes runs.
+/// The name of the current cluster's namespace. A cluster that 0.2.0 or earlier has started keeps its
+/// namespace while any of its processes runs.
 pub(super) fn name(description: &Description) -> String {
     let (own, old) = (own_name(description), old_name(description));
     let is_in_old =
