@@ -261,12 +261,12 @@ impl RunningReplicas {
         self.of_epoch(epoch).is_some_and(|id| !self.runs[&id].is_frozen)
     }
 
-    /// The same as [`RunningReplicas::touch`], by the epoch.
     /// Whether this epoch has a program here that goes on without a lease.
     pub(super) fn keeps_running(&self, epoch: Epoch) -> bool {
         self.of_epoch(epoch).is_some_and(|id| self.runs[&id].assignment.keeps_running())
     }
 
+    /// The same as [`RunningReplicas::touch`], by the epoch.
     pub(super) fn touch_epoch(&mut self, epoch: Epoch) -> Option<&mut RunningReplica> {
         self.touch(self.of_epoch(epoch)?)
     }
