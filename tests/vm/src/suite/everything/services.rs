@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use base64ct::{Base64, Encoding};
@@ -109,7 +110,12 @@ fn replace_certificate(client: &mut Client<'_>) -> Result<()> {
         "-out",
         &certificate,
     ]))?;
-    client.place.run(&["certificate", "set", "own", &certificate, &key]).map(drop)
+    let own_version = concat!("coterie_version:", env!("CARGO_PKG_VERSION"));
+    let is_current = client.redis("INFO server")?.to_string().contains(own_version);
+    // Release 0.3.0 refuses a certificate until its own clock has reached the second in which that was made.
+    let patience = if is_current { Duration::ZERO } else { Duration::from_secs(5) };
+    let set = || client.place.run(&["certificate", "set", "own", &certificate, &key]);
+    wait::retry("the certificate is accepted", patience, set).map(drop)
 }
 
 /// The node must prove that it has the key.
