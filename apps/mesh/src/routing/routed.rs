@@ -103,6 +103,11 @@ impl Routed {
         })
     }
 
+    /// Lets no mirror get a copy.
+    pub(crate) fn skip_mirrors(&mut self) {
+        self.mirrors = 0;
+    }
+
     /// The limits of a copy: one try, of at most 10 seconds.
     pub fn mirror_plan(plan: Plan) -> Plan {
         Plan {

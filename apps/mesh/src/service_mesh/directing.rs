@@ -317,7 +317,11 @@ impl Director for ServiceMesh {
                 None => return self.route_unknown(label, head, now),
             },
         };
-        let decision = self.hosts[host].router.route(head, client.address, &mut self.prng, now);
+        let mut decision = self.hosts[host].router.route(head, client.address, &mut self.prng, now);
+        // The first region has made its copies, and a second set would repeat a `POST`.
+        if is_marked && let Decision::Forward(routed) = &mut decision {
+            routed.skip_mirrors();
+        }
         let mut routed = self.carry_out(host, decision, (Some(head), client), now);
         if let Purpose::Forwarded(.., delivery) = &mut routed.0.0 {
             delivery.is_confined = is_marked;

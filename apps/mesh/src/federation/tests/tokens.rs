@@ -64,6 +64,21 @@ fn a_region_that_does_not_know_the_sender_keeps_its_token_and_its_request() {
 }
 
 #[test]
+fn a_region_that_does_not_know_the_sender_does_not_mirror_its_request_again() {
+    let mut manifest = orders(&[11]);
+    manifest["routes"] =
+        json!({ "orders": { "rules": [{ "mirrors": [{ "service": "orders" }] }] } });
+    let mut world = World::new(&[manifest]);
+    let mut copies = |mut head: RequestHead| {
+        let (_, routing) = world.nodes[0].route(&mut head, &CLIENT.into(), world.now);
+        let Routing::Forward { mirrors, .. } = routing else { panic!("not forwarded") };
+        mirrors.len()
+    };
+    assert_eq!(copies(get("orders")), 1);
+    assert_eq!(copies(marked(&format!("{} orders", "1".repeat(32)))), 0);
+}
+
+#[test]
 fn a_token_still_counts_when_the_summary_has_expired() {
     let mut world = World::federated(&[json!({}), guarded()]);
     world.closed.push(MESH_PORTS);
