@@ -28,6 +28,9 @@ pub const WIDENING_BYTES: usize = 4 * STREAM_WINDOW as usize;
 /// window is closed after its last byte.
 const RESPONSES_WINDOW: i32 = 16 << 20;
 
+/// Further requests in progress get a wide window only once their response has begun.
+const WIDE_REQUESTS_MAX: usize = 8;
+
 /// Which end of the connection we are.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -82,6 +85,8 @@ pub struct Connection {
     /// etcd's Go clients send whole URLs, or lists of them, as `:authority`.
     pub(super) is_lenient: bool,
     pub(super) own_streams_max: usize,
+    /// The window of a stream according to our first settings, and according to the present [`Width`].
+    first_stream_window: i32,
     own_stream_window: i32,
     /// False if no stream is blocked, which saves looking at each.
     pub(super) may_have_blocked: Cell<bool>,
@@ -124,7 +129,14 @@ impl Connection {
 
     /// The client's end. Its preface is in the output, and it can send requests at once.
     pub fn client() -> Connection {
+        Connection::client_down_to(Width::Wide)
+    }
+
+    /// The same for an owner that calls [`Connection::set_width`]. Every stream begins with the `narrowest`
+    /// window, and gets the rest as credit together with its request.
+    pub fn client_down_to(narrowest: Width) -> Connection {
         let mut connection = Connection::new(Role::Client, Input::NEXT_FRAME);
+        connection.first_stream_window = narrowest as i32;
         connection.output.push(PREFACE);
         connection.write_first_settings((setting::ENABLE_PUSH, 0));
         connection
@@ -157,6 +169,7 @@ impl Connection {
             head_max_bytes: PROXY_HEAD_MAX_BYTES,
             is_lenient: false,
             own_streams_max: STREAMS_MAX,
+            first_stream_window: STREAM_WINDOW,
             own_stream_window: STREAM_WINDOW,
             may_have_blocked: Cell::new(false),
             is_holding: false,
@@ -176,7 +189,7 @@ impl Connection {
     fn write_first_settings(&mut self, setting_of_role: (u16, u32)) {
         self.write_settings(&[
             setting_of_role,
-            (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW as u32),
+            (setting::INITIAL_WINDOW_SIZE, self.first_stream_window as u32),
             (setting::MAX_HEADER_LIST_SIZE, self.head_max_bytes as u32),
         ]);
         self.return_connection_credit();
@@ -199,12 +212,17 @@ impl Connection {
         }
     }
 
-    /// Changes how far the peer may send ahead on each stream. Each change is a setting, and peers
-    /// take many of those for an attack.
+    /// Changes how far the peer may send ahead on each stream.
+    ///
+    /// A server does that with a setting, and peers take many of those for an attack. A client only gives
+    /// less credit from now on: if a setting closes the window of a response that is about to end, Node.js
+    /// resets it.
     pub fn set_width(&mut self, width: Width) {
         let window = width as i32;
         if core::mem::replace(&mut self.own_stream_window, window) != window {
-            self.write_settings(&[(setting::INITIAL_WINDOW_SIZE, window as u32)]);
+            if self.role == Role::Server {
+                self.write_settings(&[(setting::INITIAL_WINDOW_SIZE, window as u32)]);
+            }
             (0..self.streams.len()).for_each(|index| self.return_stream_credit(index));
         }
     }
@@ -445,7 +463,23 @@ impl Connection {
 
     #[inline]
     pub(super) fn return_stream_credit(&mut self, index: usize) {
-        if let Some(credit) = self.streams[index].take_credit(self.own_stream_window) {
+        if self.streams[index].receiving == Phase::Body {
+            self.open_stream_window(index, self.own_stream_window);
+        }
+    }
+
+    /// Gives the latest request its first credit, which cannot be taken back when many more follow.
+    pub(super) fn give_first_credit(&mut self) {
+        let index = self.streams.len() - 1;
+        let widest = if index < WIDE_REQUESTS_MAX { Width::Wide } else { Width::Medium };
+        self.streams[index].receive_window = self.first_stream_window;
+        self.open_stream_window(index, self.own_stream_window.min(widest as i32));
+    }
+
+    /// Lets the peer send `width` bytes ahead, unless that is only a small step.
+    fn open_stream_window(&mut self, index: usize, width: i32) {
+        let full = if self.role == Role::Client { width } else { STREAM_WINDOW };
+        if let Some(credit) = self.streams[index].take_credit(full, width / 2) {
             self.write(kind::WINDOW_UPDATE, 0, self.streams[index].id, &credit.to_be_bytes());
         }
     }

@@ -107,6 +107,7 @@ impl Connection {
         stream.sending = phase_after_head(body);
         stream.expected_bytes = (head.method == "HEAD").then_some(0);
         self.streams.push_back(stream);
+        self.give_first_credit();
         Some(id)
     }
 

@@ -39,7 +39,7 @@ pub struct Stream {
     /// In bytes; negative if the peer has lowered the initial window.
     pub send_window: i32,
     /// In bytes; negative if the peer has used the default window before it saw our settings.
-    /// It does not follow the [`Width`], so data that has crossed that setting is no error.
+    /// It does not follow a server's [`Width`], so data that has crossed that setting is no error.
     pub receive_window: i32,
     /// Received data that the owner has not consumed.
     pub data: Buffer,
@@ -114,10 +114,10 @@ impl Stream {
         Ok(())
     }
 
-    /// Reopens the receive window once half of it is consumed, and returns the increment.
-    pub fn take_credit(&mut self, window: i32) -> Option<i32> {
-        let credit = STREAM_WINDOW - self.receive_window - self.data.len() as i32;
-        (self.receiving == Phase::Body && credit >= window / 2).then(|| {
+    /// Reopens the receive window until it and the data add up to `full_bytes`, and returns the increment.
+    pub fn take_credit(&mut self, full_bytes: i32, credit_min_bytes: i32) -> Option<i32> {
+        let credit = full_bytes - self.receive_window - self.data.len() as i32;
+        (credit >= credit_min_bytes).then(|| {
             self.receive_window += credit;
             credit
         })

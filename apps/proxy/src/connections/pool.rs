@@ -122,7 +122,8 @@ impl Connections {
         let phase = match target.wire {
             Wire::Http1 => Phase::Busy(owner),
             Wire::Http2 => {
-                Phase::Multiplexed(Box::new(Multiplexed::new(http2::Connection::client())))
+                let codec = http2::Connection::client_down_to(http2::Width::Narrow);
+                Phase::Multiplexed(Box::new(Multiplexed::new(codec)))
             }
         };
         let index = self.insert(Socket::connecting(id?), Peer::Instance(target), phase, NEVER);

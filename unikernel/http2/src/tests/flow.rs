@@ -168,6 +168,51 @@ fn stalled_responses_never_close_the_window_of_the_connection() {
     assert!(script.connection.receive_window > 0);
 }
 
+/// Node.js resets a response if a setting closes its window between its last byte and its end.
+#[test]
+fn a_client_narrows_its_windows_without_taking_credit_back() {
+    let [narrow, medium, wide] = [Width::Narrow, Width::Medium, Width::Wide].map(|it| it as u32);
+    let mut script = Script::new(Connection::client_down_to(Width::Narrow));
+    script.connection.advance_output(PREFACE.len());
+    let first_settings = script.sent().remove(0).1;
+    let window = encode_setting(setting::INITIAL_WINDOW_SIZE, narrow);
+    assert!(first_settings.chunks(window.len()).any(|it| it == window));
+    script.frame(kind::SETTINGS, 0, 0, &[]);
+    script.frame(kind::SETTINGS, flag::ACK, 0, &[]);
+    script.sent();
+    for (width, credit) in [
+        (Width::Wide, vec![(1, wide - narrow)]),
+        (Width::Medium, vec![(3, medium - narrow)]),
+        (Width::Narrow, vec![]),
+    ] {
+        script.connection.set_width(width);
+        assert_eq!(script.sent().len(), 0);
+        script.connection.send_request(&request("GET"), None, Body::None).unwrap();
+        assert_eq!(script.sent_numbers(kind::WINDOW_UPDATE), credit);
+    }
+
+    script.headers(1, 0, &OK);
+    script.data(1, WINDOW);
+    script.connection.consume(FIRST, WINDOW);
+    assert_eq!(script.sent_numbers(kind::WINDOW_UPDATE), [(1, narrow)]);
+    script.connection.set_width(Width::Wide);
+    assert_eq!(script.sent_numbers(kind::WINDOW_UPDATE), [(1, wide - narrow)]);
+}
+
+#[test]
+fn the_ninth_request_gets_a_wide_window_with_its_first_data() {
+    let [narrow, medium, wide] = [Width::Narrow, Width::Medium, Width::Wide].map(|it| it as u32);
+    let mut script = Script::new(Connection::client_down_to(Width::Narrow));
+    script.connection.advance_output(PREFACE.len());
+    script.frame(kind::SETTINGS, 0, 0, &[]);
+    (0..9).for_each(|_| _ = script.connection.send_request(&request("GET"), None, Body::None));
+    let credits = script.sent_numbers(kind::WINDOW_UPDATE);
+    assert!(credits.ends_with(&[(15, wide - narrow), (17, medium - narrow)]), "{credits:?}");
+    script.headers(17, 0, &OK);
+    script.data(17, 1);
+    assert_eq!(script.sent_numbers(kind::WINDOW_UPDATE), [(17, wide - medium)]);
+}
+
 #[test]
 fn a_reset_without_error_ends_a_response_that_has_its_length() {
     for (bytes, code, is_whole) in [
