@@ -28,8 +28,9 @@ const FILE: &str = "tests/bench/counts.toml";
 const TOLERANCE: f64 = 1.05;
 /// Small requests in a group. They fit one packet, so the node gets them at once.
 const GROUP: usize = 16;
-/// The nodes have booted and elected a leader by then. The host asks them nothing meanwhile.
-const BOOT: Duration = Duration::from_secs(3);
+/// A boot ends this long after all nodes know their leader.
+const SETTLING: Duration = Duration::from_secs(1);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
 /// An idle node repeats nearly all of its work within this time.
 const IDLE_WINDOW: Duration = Duration::from_secs(2);
 
@@ -63,10 +64,11 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let (image, backend) = (args.image()?, Backend::fixed(0)?);
     let Plan { boots, idle_windows, groups } = args.choose(QUICK, FULL);
     let conditions = format!(
-        "instructions of 3 nodes of 64 MiB together; the smallest of {boots} boots; the median of \
-         {idle_windows} idle windows of {IDLE_WINDOW:?}; the 25th percentile for writes and the 5th for \
-         reads, of {groups} groups at the leader, each of {GROUP} SETs, GETs or puts of 16 bytes, or of one \
-         SET of 5 KB, ledger entry, or GET of 1 KiB through the mesh; the largest heap of a node"
+        "instructions of 3 nodes of 64 MiB together; the smallest of {boots} boots, until {SETTLING:?} \
+         after the election; the median of {idle_windows} idle windows of {IDLE_WINDOW:?}; the 25th \
+         percentile for writes and the 5th for reads, of {groups} groups at the leader, each of {GROUP} \
+         SETs, GETs or puts of 16 bytes, or of one SET of 5 KB, ledger entry, or GET of 1 KiB through the \
+         mesh; the largest heap of a node"
     );
     figures.condition("counts", conditions);
     let mut of_boots = Vec::new();
@@ -92,7 +94,8 @@ struct Meter {
 }
 
 impl Meter {
-    /// Starts a new cluster, and lets it run for [`BOOT`].
+    /// Starts a new cluster, and waits until it has booted. Only the serial logs are read meanwhile, because
+    /// a request would add to the count.
     fn boot(image: &Path, backend: u16) -> Result<Meter> {
         machines::remove_all()?;
         let (image, accel) = (Some(image.into()), Some(AccelOption::Tcg));
@@ -101,8 +104,13 @@ impl Meter {
         cluster.description.counts_instructions = true;
         cluster.allow_ports(&[backend])?;
         let mut children = launch::start_all(&cluster.description)?;
-        wait::sleep(BOOT)?;
-        launch::check_machines(&mut children)?;
+        let knows_leader =
+            |node| cluster.serial_log(node).is_ok_and(|log| log.contains("is the leader of term"));
+        wait::poll("the nodes elect a leader", BOOT_TIMEOUT, Duration::from_millis(20), || {
+            launch::check_machines(&mut children)?;
+            Ok(cluster.nodes().all(knows_leader))
+        })?;
+        wait::sleep(SETTLING)?;
         let monitors = cluster.nodes().map(|node| Monitor::connect(&machine::qmp_socket(node)));
         Ok(Meter { monitors: monitors.collect::<Result<_>>()?, cluster })
     }
