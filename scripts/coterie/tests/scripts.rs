@@ -80,6 +80,24 @@ fn the_setup_removes_no_package() {
     assert!(matches!(of_qemu[..], [call] if call.contains("-backports")), "{calls}");
 }
 
+#[test]
+fn the_tests_tell_a_user_without_root_and_rust_what_to_install() {
+    let checkout = Checkout::new("no-root");
+    let programs = checkout.replace("id", "echo 1000");
+    checkout.replace("apt-get", "exit 1");
+    checkout.replace("dpkg-query", "exit 1");
+    let basics =
+        "awk bash cat flock grep head mkdir readlink rm sed sha256sum sort tail tee touch tr";
+    for program in basics.split(' ') {
+        symlink(Path::new("/usr/bin").join(program), programs.join(program)).unwrap();
+    }
+    let output = checkout.command("test", &[]).env("PATH", programs).output().unwrap();
+    let told = String::from_utf8(output.stdout).unwrap();
+    assert!(!output.status.success() && told.contains("sudo apt-get install"), "{told}");
+    assert_eq!(told.matches("rust-web-clippy").count(), 1, "{told}");
+    assert_eq!(told.matches("FAILED").count(), 1, "{told}");
+}
+
 /// Git is replaced by a script that provides a release, whose "image" is the configuration of APT.
 #[test]
 fn the_setup_of_a_release_removes_no_package() {
