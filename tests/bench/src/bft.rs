@@ -62,6 +62,7 @@ fn many(plan: &Plan, figures: &mut Figures) -> Result<()> {
     let (large, _) = machines::timed_start(LARGE)?;
     let spans = self::spans(&large, [2, 3, 4], plan.entries)?;
     figures.add("ledger_32_p50_ms", median(&spans), "ms").at_most(300.0);
+    figures.add("ledger_32_p95_ms", percentile(&spans, 95.0), "ms").at_most(300.0);
     figures.add("ledger_32_p99_ms", percentile(&spans, 99.0), "ms").at_most(450.0);
     launch::kill_nodes(KILLED)?;
     figures.add("ledger_32_less_8_first_ms", first_again(&large, 2)?, "ms");
