@@ -4,7 +4,7 @@
 //! system. Here `platform` decides at boot.
 //!
 //! AVX2 is never offered. It would serve SHA-512, whose inputs are a block or two, and a way to verify
-//! signatures that is slower than the tables of `crypto`. The cipher of links uses no vector instructions.
+//! signatures that is slower than the tables of `crypto`. The cipher has faster vector code of its own.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -56,7 +56,7 @@ mod small_order;
 mod statement;
 mod tables;
 
-pub use cipher::{Cipher, Forged, TAG_BYTES};
+pub use cipher::{Cipher, Forged, TAG_BYTES, lanes};
 pub use digest::{DIGEST_BYTES, Digest, Hasher};
 pub use exchange::{public_key, shared_secret};
 pub use handshake::{Established, Greeting, Handshake};

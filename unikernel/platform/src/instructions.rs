@@ -3,8 +3,9 @@
 use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
 
 use raw_cpuid::{CpuId, Hypervisor};
+use x86_64::registers::xcontrol::{XCr0, XCr0Flags};
 
-/// Lets checksums and digests use the processor's instructions for them, unless it is emulated: QEMU's
+/// Lets checksums, digests and the cipher use the processor's instructions, unless it is emulated: QEMU's
 /// translator computes `crc32` bit by bit, and calls a helper for most vector instructions.
 pub fn choose() {
     let cpuid = CpuId::new();
@@ -18,6 +19,18 @@ pub fn choose() {
     if cpuid.get_extended_feature_info().is_some_and(|it| it.has_sha()) {
         cpufeatures::enable_sha();
     }
+    if cpuid.get_extended_feature_info().is_some_and(|it| it.has_avx2())
+        && cpuid.get_feature_info().is_some_and(|it| it.has_oxsave())
+        && XCr0::read().contains(XCr0Flags::AVX)
+    {
+        // SAFETY: the processor has AVX2, and the kernel has enabled its registers.
+        crypto::lanes::accelerate(|state, text| unsafe { chacha20(state, text) });
+    }
+}
+
+#[target_feature(enable = "avx2")]
+fn chacha20(state: &[u32; 16], text: &mut [u8; 512]) {
+    crypto::lanes::apply_batch(state, text);
 }
 
 #[target_feature(enable = "sse4.2")]

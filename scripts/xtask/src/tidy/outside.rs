@@ -42,6 +42,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("smoltcp", "net netio pktgen gateway smoltcp-patched"),
     ("snow", "crypto"),
     ("spin", "pool base tls crypto platform pktgen telemetry"),
+    ("subtle", "crypto"),
     ("talc", "heap"),
     ("time", "platform"),
     ("uart_16550", "platform"),

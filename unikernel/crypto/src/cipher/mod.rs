@@ -3,21 +3,27 @@
 //! The crate `chacha20poly1305` applies its key stream byte by byte here, which costs an emulated processor
 //! more than computing it. So this joins the two algorithms itself, and a test compares it with that crate.
 
+mod authenticator;
+pub mod lanes;
+
 use core::fmt;
 
 use chacha20::cipher::{KeyIvInit, StreamCipherCore};
 use chacha20::variants::Ietf;
 use chacha20::{ChaChaCore, R20};
-use poly1305::Poly1305;
-use poly1305::universal_hash::{KeyInit, UniversalHash};
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::KEY_BYTES;
+use authenticator::Authenticator;
+use lanes::{APPLY_BATCH, ApplyBatch, BATCH_BYTES};
 
 /// Size of the tag that authenticates a message.
 pub const TAG_BYTES: usize = 16;
 const NONCE_BYTES: usize = 12;
 const BLOCK_BYTES: usize = 64;
+/// A batch takes about as long as so many bytes in single blocks.
+const BATCH_MIN_BYTES: usize = 4 * BLOCK_BYTES;
 
 /// A message was changed, or was not made with this key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -34,10 +40,45 @@ impl Cipher {
     }
 
     /// The key stream of a message, and the authenticator that its first block keys.
-    fn begin(&self, nonce: [u8; NONCE_BYTES]) -> (Stream, Poly1305) {
+    fn begin(&self, nonce: [u8; NONCE_BYTES]) -> (Stream, Authenticator) {
         let mut stream = Stream(ChaChaCore::new((&*self.0).into(), &nonce.into()));
         let key: [u8; KEY_BYTES] = *stream.next_block().first_chunk().expect("a block is longer");
-        (stream, Poly1305::new(&key.into()))
+        (stream, Authenticator::new(&key))
+    }
+
+    /// Applies the key stream from its second block on.
+    fn apply(&self, mut stream: Stream, nonce: &[u8; NONCE_BYTES], mut text: &mut [u8]) {
+        assert!(text.len() / BLOCK_BYTES < u32::MAX as usize, "the counter of blocks would wrap");
+        if let Some(apply_batch) = APPLY_BATCH.get().filter(|_| text.len() >= BATCH_MIN_BYTES) {
+            let done = self.apply_batches(*apply_batch, nonce, text);
+            stream.0.set_block_pos(1 + (done / BLOCK_BYTES) as u32);
+            text = &mut text[done..];
+        }
+        stream.apply(text);
+    }
+
+    /// Returns how many bytes it has covered. The rest is too short for a batch.
+    #[inline(never)]
+    fn apply_batches(
+        &self,
+        apply_batch: ApplyBatch,
+        nonce: &[u8; NONCE_BYTES],
+        text: &mut [u8],
+    ) -> usize {
+        let mut state = Zeroizing::new(lanes::state(&self.0, 1, nonce));
+        let (batches, rest) = text.as_chunks_mut();
+        for batch in &mut *batches {
+            apply_batch(&state, batch);
+            state[lanes::COUNTER] += (BATCH_BYTES / BLOCK_BYTES) as u32;
+        }
+        if rest.len() < BATCH_MIN_BYTES {
+            return batches.len() * BATCH_BYTES;
+        }
+        let mut padded = [0; BATCH_BYTES];
+        padded[..rest.len()].copy_from_slice(rest);
+        apply_batch(&state, &mut padded);
+        rest.copy_from_slice(&padded[..rest.len()]);
+        text.len()
     }
 
     /// Encrypts `text` in place. The tag also covers `header`. No counter may be used twice.
@@ -59,8 +100,8 @@ impl Cipher {
         text: &mut [u8],
     ) -> [u8; TAG_BYTES] {
         let (stream, authenticator) = self.begin(nonce);
-        stream.apply(text);
-        absorb(authenticator, header, text).finalize().into()
+        self.apply(stream, &nonce, text);
+        tag_of(authenticator, header, text).to_le_bytes()
     }
 
     /// Decrypts `text` in place.
@@ -89,8 +130,11 @@ impl Cipher {
         tag: &[u8; TAG_BYTES],
     ) -> Result<(), Forged> {
         let (stream, authenticator) = self.begin(nonce);
-        absorb(authenticator, header, text).verify(tag.into()).map_err(|_| Forged)?;
-        stream.apply(text);
+        let difference = tag_of(authenticator, header, text) ^ u128::from_le_bytes(*tag);
+        if ((difference | difference >> 64) as u64).ct_ne(&0).into() {
+            return Err(Forged);
+        }
+        self.apply(stream, &nonce, text);
         Ok(())
     }
 }
@@ -106,7 +150,6 @@ impl Stream {
     }
 
     fn apply(mut self, text: &mut [u8]) {
-        assert!(text.len() / BLOCK_BYTES < u32::MAX as usize, "the counter of blocks would wrap");
         for part in text.chunks_mut(BLOCK_BYTES) {
             let (block, (words, rest)) = (self.next_block(), part.as_chunks_mut::<8>());
             for (word, key) in words.iter_mut().zip(block.as_chunks().0) {
@@ -117,12 +160,10 @@ impl Stream {
     }
 }
 
-fn absorb(mut authenticator: Poly1305, header: &[u8], encrypted: &[u8]) -> Poly1305 {
+fn tag_of(mut authenticator: Authenticator, header: &[u8], encrypted: &[u8]) -> u128 {
     let lengths = [header, encrypted].map(|it| (it.len() as u64).to_le_bytes());
-    [header, encrypted, lengths.as_flattened()]
-        .iter()
-        .for_each(|it| authenticator.update_padded(it));
-    authenticator
+    [header, encrypted, lengths.as_flattened()].iter().for_each(|it| authenticator.add_padded(it));
+    authenticator.finish()
 }
 
 fn nonce(counter: u64) -> [u8; NONCE_BYTES] {
@@ -139,14 +180,20 @@ impl fmt::Debug for Cipher {
 
 #[cfg(test)]
 mod tests {
-    use chacha20poly1305::{AeadInOut, ChaCha20Poly1305};
+    use chacha20poly1305::{AeadInOut, ChaCha20Poly1305, KeyInit};
 
     use super::*;
 
     #[test]
     fn it_agrees_with_the_library_at_every_length() {
+        compare_with_the_library();
+        lanes::accelerate(lanes::apply_batch);
+        compare_with_the_library();
+    }
+
+    fn compare_with_the_library() {
         let bytes = Vec::from_iter((0..1_500_u32).map(|it| (it * 151 % 251) as u8));
-        for length in (0..300).chain([1_376, 1_500]) {
+        for length in (0..1_100).chain([1_376, 1_500]) {
             let (key, header, plain) =
                 ([length as u8; KEY_BYTES], &bytes[..length % 37], &bytes[..length]);
             let (cipher, mut ours, mut theirs) =
