@@ -10,7 +10,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::limits;
+use base::{Duration, Instant, limits};
 use crypto::{Digest, Signature, Signed};
 
 use crate::certificate::QuorumCertificate;
@@ -40,6 +40,9 @@ struct Needed {
 
 /// A table takes as long as this many signatures.
 const CHECKS_PER_TABLE: u64 = 8;
+/// Unless they are needed, tables are computed at this interval, and not while the node starts.
+const TABLE_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const FIRST_TABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Identifies the new view that was proven: the digest of everything except the signature, and the signature.
 pub(crate) type ProvenView = (Digest, Signature);
@@ -75,19 +78,29 @@ impl BftNode {
         self.examine();
     }
 
-    /// Whether this replica is about to verify nearly everybody's signatures, and may lack tables for that.
-    pub(crate) fn wants_tables(&self) -> bool {
-        self.config.keyring.table_slots().contains(&self.next_table)
-            && (self.requests.has_any_of(self.slot) || self.leads() && self.requests.len() > 0)
+    /// When the next table is computed: at once if this replica is about to verify nearly everybody's
+    /// signatures, and otherwise at leisure, so that the first entry finds them ready.
+    pub(crate) fn table_deadline(&self) -> Option<Instant> {
+        if !self.config.keyring.table_slots().contains(&self.next_table) {
+            return None;
+        }
+        if self.requests.has_any_of(self.slot) || self.leads() && self.requests.len() > 0 {
+            return Some(self.now);
+        }
+        // Most replicas only verify what the first ones vouch for.
+        let vouchers = self.config.quorums.weak();
+        (!self.config.vouches || self.slot < vouchers || self.next_table < vouchers)
+            .then_some(self.table_at)
     }
 
-    /// Uses the wait for the first votes or certificate, so that the client need not wait for tables as well.
+    /// Computes one table at a time, so that a part of each iteration is left for messages.
     pub(crate) fn prepare_tables(&mut self) {
-        // One at a time, so that a part of each iteration is left for messages.
-        if self.wants_tables() && self.counters.verified + CHECKS_PER_TABLE < self.verified_limit {
+        if self.table_deadline().is_some_and(|at| at <= self.now)
+            && self.counters.verified + CHECKS_PER_TABLE < self.verified_limit
+        {
             self.verified_limit -= CHECKS_PER_TABLE;
             self.config.keyring.prepare_table(self.next_table);
-            self.next_table += 1;
+            (self.next_table, self.table_at) = (self.next_table + 1, self.now + TABLE_EVERY);
         }
     }
 

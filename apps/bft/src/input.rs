@@ -208,6 +208,7 @@ impl BftNode {
     pub fn handle_persisted(&mut self, ticket: Ticket, now: Instant) {
         self.note_time(now);
         self.persistence.confirm(ticket);
+        self.note_written(ticket);
     }
 
     /// The caller has executed everything up to this sequence number.
@@ -221,6 +222,7 @@ impl BftNode {
             self.propose_batches();
             // The write comes first, so that the disk and the network work in parallel.
             if let Some(persist) = self.persistence.take_write() {
+                self.timed_write.get_or_insert((persist.ticket, self.now));
                 return Some(Output::Persist(persist));
             }
             let is_impatient = self.config.has_bug(Mutant::NoPersistBeforeVote);

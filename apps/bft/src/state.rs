@@ -88,6 +88,10 @@ pub struct BftNode {
     pub(crate) vouching: Vouching,
     /// How late this replica has recently been.
     pub(crate) backoff: Backoff,
+    /// A write that is not durable yet, and when it began.
+    pub(crate) timed_write: Option<(crate::output::Ticket, Instant)>,
+    /// See [`BftNode::set_round_trip`].
+    pub(crate) round_trip: base::Duration,
     pub(crate) persistence: Persistence,
     pub(crate) room: Room,
     pub(crate) timestamps: Timestamps,
@@ -103,6 +107,8 @@ pub struct BftNode {
     pub(crate) verified_limit: u64,
     /// The slots before this one have the tables for their keys.
     pub(crate) next_table: usize,
+    /// When it is computed if nobody waits for it.
+    pub(crate) table_at: Instant,
     /// The last new view that was verified.
     pub(crate) proven_view: Option<ProvenView>,
     pub(crate) outputs: VecDeque<Output>,
@@ -189,6 +195,8 @@ impl BftNode {
             must_ask_primary: false,
             vouching: Vouching::default(),
             backoff: Backoff::default(),
+            timed_write: None,
+            round_trip: base::Duration::ZERO,
             persistence: Persistence::default(),
             room: Room::UNLIMITED,
             timestamps: Timestamps::default(),
@@ -199,6 +207,7 @@ impl BftNode {
             proven_view: None,
             verified_limit: limits::BFT_CHECKS_PER_ITERATION,
             next_table: 0,
+            table_at: now + crate::examination::FIRST_TABLE_AFTER,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             now,

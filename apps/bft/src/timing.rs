@@ -3,12 +3,16 @@
 //! A replica whose own timers are late shares a busy host, probably with the others. Repetitions and view
 //! changes would make that busier, so it waits longer before all of them. Only its own lateness counts, so a
 //! Byzantine peer cannot merely claim a delay. It can cause one with a flood, which is why the backoff is
-//! limited.
+//! limited. Over a distance, all waits for other replicas grow with the round trip, which has a limit too.
 
 use base::{Duration, Instant, NodeId, limits};
 
 use crate::message::Message;
+use crate::output::Ticket;
 use crate::state::{BftNode, Mode};
+
+/// The timeouts have room for writes that take this long.
+const USUAL_WRITE_MAX: Duration = Duration::from_millis(30);
 
 impl BftNode {
     /// Call this when the deadline from [`BftNode::poll_timeout`] has passed.
@@ -50,6 +54,26 @@ impl BftNode {
         }
     }
 
+    /// A decision waits for several writes. If those of this replica are slow, the others' may be too, and
+    /// another primary would only add more of them.
+    pub(crate) fn note_written(&mut self, durable: Ticket) {
+        if let Some((_, began)) = self.timed_write.take_if(|(ticket, _)| *ticket <= durable) {
+            self.note_delay(self.now.since(began + USUAL_WRITE_MAX), self.now);
+        }
+    }
+
+    /// Sets the round trip to the farthest replica, which is zero on a LAN. A Byzantine replica can pretend
+    /// to be far away, so no more than [`limits::ROUND_TRIP_MAX_MS`] counts.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip.min(Duration::from_millis(limits::ROUND_TRIP_MAX_MS));
+    }
+
+    /// How much longer an answer may take, because of the distance and a busy host. Most decisions take two
+    /// round trips.
+    pub(crate) fn allowance(&self) -> Duration {
+        self.backoff.extra() + self.round_trip.times(2)
+    }
+
     /// When [`BftNode::handle_timeout`] must be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let resend = self.has_unanswered().then_some(self.resend_at);
@@ -65,7 +89,8 @@ impl BftNode {
             self.vouching_deadline(),
             // Partially verified messages, and those that wait for them, continue in the caller's next
             // iteration.
-            (self.is_busy() || self.is_spent() || self.wants_tables()).then_some(self.now),
+            (self.is_busy() || self.is_spent()).then_some(self.now),
+            self.table_deadline(),
         ])
     }
 
@@ -77,13 +102,14 @@ impl BftNode {
         (self.config.progress_timeout + self.slack().times(limits::BFT_VIEW_BACKOFFS)).times(factor)
     }
 
-    /// How much longer a decision may take because the host is busy.
+    /// How much longer a decision may take: the allowance, and more while tables are computed.
     pub(crate) fn slack(&self) -> Duration {
         // Where there are vouchers, most replicas execute nothing until the first bundle is complete.
         let first = if self.config.vouches { 2 * limits::BFT_VOUCHED_EVERY } else { 1 };
         let is_cold = self.counters.executed < first
             && self.config.keyring.size() >= limits::BFT_TABLES_FROM_REPLICAS;
-        self.backoff.extra().times(if is_cold { limits::BFT_COLD_FACTOR } else { 1 })
+        self.allowance()
+            + self.backoff.extra().times(if is_cold { limits::BFT_COLD_FACTOR - 1 } else { 0 })
     }
 
     /// The interval at which unanswered messages are sent again.
@@ -93,7 +119,7 @@ impl BftNode {
 
     fn relay_due(&self) -> Option<Instant> {
         // A relay is only expensive where it makes replicas verify what others would have vouched for.
-        let extra = if self.config.vouches { self.slack() } else { self.backoff.extra() };
+        let extra = if self.config.vouches { self.slack() } else { self.allowance() };
         self.requests.relay_due().map(|due| due + extra)
     }
 
@@ -106,7 +132,8 @@ impl BftNode {
         if self.abstention.is_some() || self.must_ask_primary {
             return None;
         }
-        let gone = self.recipients.gone_since(self.primary()).map(|at| at + self.config.gone_after);
+        let gone_after = self.config.gone_after + self.round_trip;
+        let gone = self.recipients.gone_since(self.primary()).map(|at| at + gone_after);
         match &self.mode {
             // No replica moves on before a quorum has reached this view.
             Mode::Changing(changing) => {

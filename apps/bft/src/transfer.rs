@@ -37,7 +37,7 @@ pub(crate) enum Transfer {
 
 impl BftNode {
     fn fetch_deadline(&self) -> Instant {
-        self.now + Duration::from_millis(limits::BFT_FETCH_WITHIN_MS) + self.backoff.extra()
+        self.now + Duration::from_millis(limits::BFT_FETCH_WITHIN_MS) + self.allowance()
     }
 
     /// Whether this peer was asked for decisions and has not sent all of them yet.

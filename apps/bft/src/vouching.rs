@@ -135,7 +135,7 @@ impl BftNode {
             Some(asked) => asked.at + self.resend_interval() + self.slack(),
             None if bundle.is_full => told,
             // On a busy host the next request is late too, and smaller bundles would make it busier.
-            None if self.requests.len() == 0 => latest.min(told + self.backoff.extra()),
+            None if self.requests.len() == 0 => latest.min(told + self.allowance()),
             None => latest,
         }
     }

@@ -18,7 +18,7 @@ use crate::message::{Content, Message};
 use crate::scrub::Scrubber;
 use crate::store::{Error, Event, Id, Store};
 
-/// A request is repeated after this time …
+/// A request is repeated after this time and a few round trips …
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 /// … and the fetch fails after so many repetitions, so that a slow sender cannot hold it for long.
 const REPETITIONS_MAX: u32 = 10;
@@ -26,6 +26,8 @@ const REPETITIONS_MAX: u32 = 10;
 const BLOCKS_PER_REPETITION: u32 = 32;
 /// So many blocks are asked for at once, and one less for each repetition: the sender may be at its limit.
 const WINDOW: u32 = 4;
+/// The same over a distance.
+const FAR_WINDOW: u32 = BLOB_SERVED_MAX as u32;
 
 /// An action that can be carried out immediately, or a result.
 #[derive(Debug)]
@@ -67,6 +69,7 @@ pub struct Blobs {
     /// Reads for other nodes, with their requests.
     served: LiteMap<Id, (NodeId, Message)>,
     scrubber: Scrubber,
+    round_trip: Duration,
     outputs: VecDeque<Output>,
 }
 
@@ -78,8 +81,14 @@ impl Blobs {
             fetches: LiteMap::new(),
             served: LiteMap::new(),
             scrubber: Scrubber::default(),
+            round_trip: Duration::ZERO,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Sets the round trip to the farthest node, which is zero on a LAN.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip;
     }
 
     /// Starts to fetch a blob, unless that is in progress. [`Output::Fetched`] follows.
@@ -231,7 +240,8 @@ impl Blobs {
                 fetch.repetitions = fetch.repetitions.saturating_sub(1);
             }
         }
-        let end = fetch.index + WINDOW.saturating_sub(fetch.repetitions).max(1);
+        let window = if self.round_trip > Duration::ZERO { FAR_WINDOW } else { WINDOW };
+        let end = fetch.index + window.saturating_sub(fetch.repetitions).max(1);
         let end = end.min(fetch.size_bytes.div_ceil(BLOCK_BYTES as u32));
         for index in fetch.index + fetch.window.len() as u32..end {
             fetch.window.push_back(Bytes::new());
@@ -239,7 +249,7 @@ impl Blobs {
             self.outputs.push_back(Output::Send(fetch.from, request.encode()));
         }
         if fetch.window.iter().any(Bytes::is_empty) {
-            fetch.repeat_at.get_or_insert(now + REPEAT_AFTER);
+            fetch.repeat_at.get_or_insert(now + REPEAT_AFTER + self.round_trip.times(4));
         }
         if !fetch.window.is_empty() || fetch.is_committed {
             return;

@@ -88,7 +88,10 @@ impl RaftNode {
     fn quorum_timeout(&self) -> Duration {
         let voters = self.membership.current().voters.len();
         let timeouts = voters.div_ceil(limits::QUORUM_VOTERS_PER_TIMEOUT).max(1);
-        self.config.election_timeout_max.times(timeouts as u64) + self.backoff.extra()
+        // The first answers of a term take a round trip.
+        self.config.election_timeout_max.times(timeouts as u64)
+            + self.backoff.extra()
+            + self.round_trip
     }
 
     /// Answers a heartbeat. The answer follows those to earlier messages, which wait for the disk. If that is

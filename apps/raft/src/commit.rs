@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use base::limits::{APPLY_BATCH_MAX_BYTES, APPLY_BATCH_MAX_ENTRIES};
-use base::{LogIndex, NodeId};
+use base::{Instant, LogIndex, NodeId};
 
 use crate::config::Mutant;
 use crate::message::LogEntry;
@@ -17,16 +17,23 @@ pub(crate) struct Applying {
     /// The last entry given to the caller, until it reports completion.
     given: Option<LogIndex>,
     is_fetching: bool,
+    /// A committed entry that is not applied yet, and since when that is known.
+    goal: Option<(LogIndex, Instant)>,
 }
 
 impl Applying {
     /// The state of the caller contains everything up to `index`, or will when the snapshot is restored.
     pub(crate) fn restore(&mut self, index: LogIndex) {
-        *self = Applying { applied: index, given: None, is_fetching: false };
+        *self = Applying { applied: index, ..Applying::default() };
     }
 
     pub(crate) fn applied(self) -> LogIndex {
         self.applied
+    }
+
+    /// Since when the caller has been working towards an entry that was committed then.
+    pub(crate) fn behind_since(self) -> Option<Instant> {
+        self.goal.map(|(_, since)| since)
     }
 
     /// The caller has applied what it was given.
@@ -34,6 +41,7 @@ impl Applying {
         if self.given == Some(index) {
             self.applied = index;
             self.given = None;
+            self.goal.take_if(|(goal, _)| *goal <= index);
         }
     }
 }
@@ -85,6 +93,7 @@ impl RaftNode {
         if from > end {
             return;
         }
+        self.applying.goal.get_or_insert((end, self.now));
         let (bytes, count) = (APPLY_BATCH_MAX_BYTES, APPLY_BATCH_MAX_ENTRIES);
         match self.log.recent(from, end, bytes, count) {
             Some(entries) => self.give(entries),

@@ -31,7 +31,7 @@ pub struct Config {
     /// Lets timeouts grow under overload (see `backoff`).
     pub backs_off: bool,
     /// Lets a leader save messages: followers that no commit needs get entries in larger batches (see
-    /// `spares`), and answer only every other heartbeat (see `check_quorum`).
+    /// `spares`), busy ones too (`batching`), and all answer only every other heartbeat (`check_quorum`).
     pub is_thrifty: bool,
     /// Shortest interval at which up to eight followers that do not wait for it are sent the commit index
     /// (see `commit_notices`). With zero, the caller need not report which ones wait.

@@ -222,7 +222,12 @@ impl Damage {
 
     /// The next request, if one is due. `peers` are asked in this order, one after another; when none of them
     /// could help, they are asked again after a delay.
-    pub(crate) fn next_question(&mut self, peers: &[NodeId], now: Instant) -> RepairStep {
+    pub(crate) fn next_question(
+        &mut self,
+        peers: &[NodeId],
+        allowance: Duration,
+        now: Instant,
+    ) -> RepairStep {
         if let Some(asked) = self.asked.take_if(|asked| now >= asked.deadline) {
             self.note_lack(asked.peer, asked.from, Lack::Silent);
         }
@@ -233,7 +238,7 @@ impl Damage {
             };
             let Some((&from, wanted)) = self.entries.iter_mut().find(is_due) else { break };
             if let Some(&peer) = peers.iter().find(|peer| !wanted.answers.contains_key(peer)) {
-                let deadline = now + Duration::from_millis(REPAIR_ANSWER_WITHIN_MS);
+                let deadline = now + Duration::from_millis(REPAIR_ANSWER_WITHIN_MS) + allowance;
                 self.asked = Some(Asked { peer, from, deadline });
                 step.question = Some(Question { peer, from, to: self.end_of_run(from) });
                 break;
@@ -292,18 +297,22 @@ mod tests {
         let mut damage = damage(&[5, 6, 7, 9]);
         let peers = [node(2), node(3)];
         let mut now = Instant::ORIGIN;
-        let question = damage.next_question(&peers, now).question.unwrap();
+        let question = damage.next_question(&peers, Duration::ZERO, now).question.unwrap();
         let (from, to) = (LogIndex(5), LogIndex(7));
         assert_eq!(question, Question { peer: node(2), from, to });
-        assert_eq!(damage.next_question(&peers, now), RepairStep::default(), "one at a time");
+        assert_eq!(
+            damage.next_question(&peers, Duration::ZERO, now),
+            RepairStep::default(),
+            "one at a time"
+        );
         assert!(!damage.end_question(node(3), LogIndex(5)), "it was not asked");
         assert!(damage.end_question(node(2), LogIndex(5)));
         damage.note_lack(node(2), LogIndex(5), Lack::Damaged);
-        let question = damage.next_question(&peers, now).question.unwrap();
+        let question = damage.next_question(&peers, Duration::ZERO, now).question.unwrap();
         assert_eq!((question.peer, question.from), (node(3), LogIndex(5)));
         // It does not answer, and the others are asked for the remaining entries.
         now = damage.due().unwrap();
-        let step = damage.next_question(&peers, now);
+        let step = damage.next_question(&peers, Duration::ZERO, now);
         assert_eq!(step.question.unwrap().from, LogIndex(6));
         assert!(
             step.in_vain == Some(LogIndex(5)) && step.nowhere.is_none(),
@@ -319,13 +328,13 @@ mod tests {
         let mut told = Vec::new();
         for _ in 0..3 {
             for lack in [Lack::Absent { in_term: Term(5) }, Lack::Damaged] {
-                let step = damage.next_question(&peers, now);
+                let step = damage.next_question(&peers, Duration::ZERO, now);
                 told.extend(step.nowhere);
                 let Question { peer, from, .. } = step.question.unwrap();
                 assert!(damage.end_question(peer, from));
                 damage.note_lack(peer, from, lack);
             }
-            let step = damage.next_question(&peers, now);
+            let step = damage.next_question(&peers, Duration::ZERO, now);
             assert_eq!(step.question, None);
             told.extend(step.nowhere);
             assert_eq!(damage.nowhere(), Some(LogIndex(5)));
@@ -343,11 +352,11 @@ mod tests {
         for (in_term, denied_by) in [(Term(4), 0), (Term(5), 2)] {
             for _ in peers {
                 let Question { peer, from, .. } =
-                    damage.next_question(&peers, now).question.unwrap();
+                    damage.next_question(&peers, Duration::ZERO, now).question.unwrap();
                 assert!(damage.end_question(peer, from));
                 damage.note_lack(peer, from, Lack::Absent { in_term });
             }
-            assert_eq!(damage.next_question(&peers, now).question, None);
+            assert_eq!(damage.next_question(&peers, Duration::ZERO, now).question, None);
             assert_eq!(damage.deniers().unwrap().1.len(), denied_by);
             assert_eq!(damage.nowhere().is_some(), denied_by > 0);
             assert_eq!(damage.is_undecided(), denied_by == 0);
@@ -359,7 +368,8 @@ mod tests {
     fn what_is_being_written_is_not_asked_for() {
         let mut damage = damage(&[5, 6]);
         assert!(damage.begin_writing(LogIndex(5)) && !damage.begin_writing(LogIndex(5)));
-        let question = damage.next_question(&[node(2)], Instant::ORIGIN).question.unwrap();
+        let question =
+            damage.next_question(&[node(2)], Duration::ZERO, Instant::ORIGIN).question.unwrap();
         assert_eq!((question.from, question.to), (LogIndex(6), LogIndex(6)));
         assert!(damage.remove(LogIndex(5)) && !damage.remove(LogIndex(5)));
         damage.forget_from(LogIndex(6));

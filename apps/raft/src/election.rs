@@ -132,6 +132,7 @@ impl RaftNode {
         }
         self.refute_suspicion(now);
         self.leader_heard = Some(now);
+        (self.awaits_members, self.has_waited_for_others) = (false, false);
         self.postpone_election(now);
         self.heartbeats.note_message(leader, self.config.heartbeat, now);
         true
@@ -165,6 +166,10 @@ impl RaftNode {
             self.counters.campaigns_withheld += 1;
             self.role = Role::Follower { leader: None };
             self.draw_election_deadline(now);
+            return;
+        }
+        if self.lets_others_go_first(now) {
+            self.counters.campaigns_withheld += 1;
             return;
         }
         self.note_asking();

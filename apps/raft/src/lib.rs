@@ -17,13 +17,16 @@
 //! | `node` | dispatch of inputs |
 //! | `timing` | election timeouts |
 //! | `backoff` | longer timeouts under overload |
+//! | `distance` | longer timeouts over a distance |
 //! | `election` | leader election (PreVote and CheckQuorum are always on) |
 //! | `check_quorum` | a leader without a majority steps down |
 //! | `canvass` | the order in which a candidate requests votes |
 //! | `suspicion`, `heartbeats` | early elections when the leader seems to be gone |
 //! | `transfer` | leadership transfer |
+//! | `replaying` | a member that is far behind with applying lets others lead |
 //! | `followers`, `progress`, `replication` | log replication, the leader's side |
 //! | `spares` | followers that are sent entries in larger batches |
+//! | `batching` | larger batches under load |
 //! | `proposals` | accepting commands at the leader |
 //! | `following` | log replication, the follower's side |
 //! | `membership`, `change` | the configuration in effect, and changing it |
@@ -45,6 +48,7 @@ extern crate alloc;
 
 mod assembler;
 mod backoff;
+mod batching;
 mod canvass;
 mod change;
 mod check_quorum;
@@ -55,6 +59,7 @@ mod config;
 mod configuration;
 mod damage;
 mod discard_damaged;
+mod distance;
 mod election;
 mod errors;
 mod followers;
@@ -79,6 +84,7 @@ mod quorum;
 mod reads;
 mod recall;
 mod repair;
+mod replaying;
 mod replication;
 mod sending;
 mod spares;

@@ -81,6 +81,12 @@ pub struct RaftNode {
     /// Whether that deadline is postponed under overload.
     pub(crate) is_deadline_elastic: bool,
     pub(crate) backoff: Backoff,
+    /// See [`RaftNode::set_round_trip`].
+    pub(crate) round_trip: Duration,
+    /// Whether that deadline ends a wait for other members, and so depends on their distance.
+    pub(crate) awaits_members: bool,
+    /// Whether it has let its turn pass since it last had a leader (see `replaying`).
+    pub(crate) has_waited_for_others: bool,
     /// How long a vote for this member has taken that came too late, since a leader was last known.
     pub(crate) vote_delay: Duration,
     /// When the disk last completed a part of a write.

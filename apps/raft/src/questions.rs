@@ -73,9 +73,14 @@ impl RaftNode {
         self.send(leader, Message::ReadIndex { term: self.hard_state.term, context });
     }
 
+    /// A request takes one round trip, and up to two more for the leader's rounds of heartbeats.
+    fn question_timeout(&self) -> Duration {
+        Duration::from_millis(READ_CONFIRM_WITHIN_MS) + self.round_trip.times(4)
+    }
+
     /// When the next request must be sent, or a pending one times out.
     pub(crate) fn questions_due(&self) -> Option<Instant> {
-        let timeout = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
+        let timeout = self.question_timeout();
         let given_up = self.reads.batches.front().map(|oldest| oldest.asked + timeout);
         let next = self.question_due().filter(|_| !self.reads.waiting.is_empty());
         given_up.into_iter().chain(next).min()
@@ -83,7 +88,7 @@ impl RaftNode {
 
     /// Fails the requests that were not answered in time.
     pub(crate) fn expire_questions(&mut self, now: Instant) {
-        let timeout = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
+        let timeout = self.question_timeout();
         let is_old = |batch: &mut Batch| now.since(batch.asked) >= timeout;
         while let Some(batch) = self.reads.batches.pop_front_if(is_old) {
             let failed = batch.reads.into_iter().map(|context| Output::ReadFailed { context });

@@ -85,7 +85,8 @@ impl RaftNode {
             return;
         }
         let is_pushed = self.receiving.as_ref().is_some_and(Receiving::is_pushed);
-        let due = self.now + Duration::from_millis(REPAIR_ANSWER_WITHIN_MS);
+        let due =
+            self.now + Duration::from_millis(REPAIR_ANSWER_WITHIN_MS) + self.transfer_allowance();
         if is_pushed && recall.has_come {
             // The leader already sends one, and makes progress.
             self.recall = Some(Recall { has_come: false, due, ..recall });

@@ -145,7 +145,8 @@ impl RaftNode {
         if self.damage.is_empty() {
             return;
         }
-        let step = self.damage.next_question(&self.peers_to_ask(), self.now);
+        let step =
+            self.damage.next_question(&self.peers_to_ask(), self.transfer_allowance(), self.now);
         if let Some(index) = step.nowhere {
             self.note(Event::Nowhere { index });
         }

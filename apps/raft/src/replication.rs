@@ -49,6 +49,8 @@ pub(crate) struct Leadership {
     pub(crate) transfer: Option<Transfer>,
     /// Whether entries are still sent to a removed member.
     pub(crate) has_departing: bool,
+    /// How often it has asked followers to take over, and when it may do so again (see `replaying`).
+    pub(crate) offers: (usize, Instant),
 }
 
 impl Leadership {
@@ -76,6 +78,7 @@ impl Leadership {
             uncommitted_bytes: 0,
             transfer: None,
             has_departing: false,
+            offers: (0, now),
         }
     }
 
@@ -147,6 +150,7 @@ impl RaftNode {
             return;
         }
         self.sweep_silent(now);
+        self.offer_leadership(now);
         self.choose_spares();
         let Role::Leader(leadership) = &mut self.role else { return };
         if now >= leadership.heartbeat_due {
@@ -162,7 +166,8 @@ impl RaftNode {
         if now < leadership.sweep_due {
             return;
         }
-        leadership.sweep_due = now + self.config.election_timeout_max + self.backoff.extra();
+        leadership.sweep_due =
+            now + self.config.election_timeout_max + self.backoff.extra() + self.round_trip;
         self.abandon_removed();
         let Role::Leader(leadership) = &mut self.role else { return };
         for (_, peer) in leadership.followers.iter_mut() {
@@ -237,9 +242,10 @@ impl RaftNode {
     #[inline(never)]
     fn feed(&mut self, peer: NodeId, shared: &mut Option<(LogIndex, Arc<Vec<LogEntry>>)>) {
         let (last, window) = (self.log.last_index(), self.window());
+        let is_batched = self.awaits_larger_batch(peer);
         let Role::Leader(leadership) = &mut self.role else { return };
         let lacks = leadership.followers.get(peer).is_some_and(|it| it.next_index <= last);
-        let is_held = lacks && leadership.holds_back(peer, self.now);
+        let is_held = lacks && (is_batched || leadership.holds_back(peer, self.now));
         let Some(progress) = leadership.followers.get_mut(peer) else { return };
         if progress.state != ProgressState::Snapshot && progress.next_index <= self.log.base() {
             progress.start_snapshot();

@@ -42,6 +42,8 @@ pub(crate) struct Sending {
     has_repeated: bool,
     /// Answered heartbeats since the last progress.
     beats: u8,
+    /// So many more of them are awaited because of the distance.
+    extra_beats: u8,
 }
 
 impl Sending {
@@ -64,7 +66,7 @@ impl Sending {
     pub(crate) fn note_heard(&mut self) {
         self.is_waiting = false;
         self.beats = self.beats.saturating_add(1);
-        if self.beats >= STALLED_BEATS {
+        if self.beats >= STALLED_BEATS.saturating_add(self.extra_beats) {
             self.beats = 0;
             self.stored = self.stored.min(self.answered);
             self.next = self.stored;
@@ -101,13 +103,15 @@ impl RaftNode {
     /// Asks the caller for the next chunk, if flow control allows it.
     pub(crate) fn feed_snapshot(&mut self, peer: NodeId) {
         let id = FetchId(self.next_fetch);
+        let extra_beats = self.transfer_allowance().as_nanos() / self.config.heartbeat.as_nanos();
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(progress) = leadership.followers.get_mut(peer) else { return };
         progress.wants_append = false;
         let Some(sending) = progress.sending_mut().filter(|sending| sending.has_window()) else {
             return;
         };
-        sending.fetch = Some(id);
+        (sending.fetch, sending.extra_beats) =
+            (Some(id), extra_beats.try_into().unwrap_or(u8::MAX));
         let offset = sending.next;
         self.next_fetch += 1;
         let max_bytes = limits::SNAPSHOT_PART_MAX_BYTES;
@@ -149,7 +153,8 @@ impl RaftNode {
         let snapshot = Some((meta.index, meta.term));
         if (sending.snapshot, sending.total) != (snapshot, total_bytes) {
             // The caller has a more recent snapshot by now.
-            *sending = Sending { snapshot, total: total_bytes, ..Sending::default() };
+            let extra_beats = sending.extra_beats;
+            *sending = Sending { snapshot, total: total_bytes, extra_beats, ..Sending::default() };
         }
         if offset != sending.next {
             return;

@@ -47,6 +47,11 @@ impl Spare {
     pub(crate) fn note_fed(&mut self, spares: Spares, now: Instant) {
         self.fed = Some((now, spares.appended_bytes));
     }
+
+    /// How much was appended since then, in bytes.
+    pub(crate) fn unsent_bytes(self, spares: Spares) -> u64 {
+        self.fed.map_or(u64::MAX, |(_, bytes)| spares.appended_bytes - bytes)
+    }
 }
 
 impl Leadership {

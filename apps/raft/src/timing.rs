@@ -50,6 +50,7 @@ impl RaftNode {
     pub(crate) fn draw_election_deadline(&mut self, now: Instant) {
         self.draw_election_timeout();
         self.postpone_election(now);
+        self.awaits_members = true;
     }
 
     /// Restarts the election timer with the same timeout.
@@ -62,12 +63,14 @@ impl RaftNode {
 
     /// Sets a deadline that overload does not postpone.
     pub(crate) fn set_firm_deadline(&mut self, deadline: Instant) {
-        (self.election_deadline, self.is_deadline_elastic) = (deadline, false);
+        (self.election_deadline, self.is_deadline_elastic, self.awaits_members) =
+            (deadline, false, false);
     }
 
     /// When the election timer expires.
     pub(crate) fn election_due(&self) -> Instant {
         let extra = if self.is_deadline_elastic { self.backoff.extra() } else { Duration::ZERO };
+        let extra = if self.awaits_members { extra + self.election_allowance() } else { extra };
         match self.role {
             Role::Candidate(..) => self.election_deadline + extra + self.vote_delay.times(2),
             Role::Follower { .. } | Role::PreCandidate(_) | Role::Leader(_) => {

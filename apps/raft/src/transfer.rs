@@ -50,7 +50,7 @@ impl RaftNode {
     }
 
     pub(crate) fn start_transfer(&mut self, to: NodeId, now: Instant) {
-        let deadline = now + self.config.election_timeout_max;
+        let deadline = now + self.config.election_timeout_max + self.election_allowance();
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.transfer = Some(Transfer { to, deadline });
         self.counters.transfers += 1;
@@ -116,7 +116,7 @@ impl RaftNode {
     pub(crate) fn campaign_at_once(&mut self, now: Instant) {
         let is_unfit =
             self.is_disk_stalled(now) || self.installing().is_some() || !self.is_fit_to_lead();
-        if !self.may_campaign() || is_unfit {
+        if !self.may_campaign() || is_unfit || self.is_far_behind(now) {
             self.counters.campaigns_withheld += 1;
             return;
         }

@@ -12,12 +12,15 @@ use crate::entry::{
 };
 
 const HEADROOM_BYTES: usize = PREFIX_BYTES + STAMP_BYTES + REQUEST_HEADER_BYTES;
+/// A command with this cost delays others noticeably, if there are many such.
+const COSTLY_BYTES: usize = 4 * 1024;
 
 /// A command that is being written to the log.
 #[derive(Clone, Debug)]
 pub struct Draft {
     /// Invariant: begins with the space for the headers.
     bytes: Bytes,
+    work_bytes: usize,
 }
 
 /// Fills a slice from the front.
@@ -49,7 +52,31 @@ impl Draft {
         let mut bytes = Vec::with_capacity(HEADROOM_BYTES + length);
         bytes.resize(HEADROOM_BYTES, 0);
         encode(&mut bytes);
-        Draft { bytes: bytes.into() }
+        Draft { bytes: bytes.into(), work_bytes: 0 }
+    }
+
+    /// Tells that executing the command is about as much work as a write of so many more bytes.
+    #[must_use]
+    pub fn with_work(self, work_bytes: usize) -> Draft {
+        Draft { work_bytes, ..self }
+    }
+
+    /// What the command costs the cluster, in bytes: its length and its work.
+    #[inline]
+    pub fn cost(&self) -> usize {
+        self.length() + self.work_bytes
+    }
+
+    /// Whether it has to take turns with others of its kind. Other commands may pass these.
+    #[inline]
+    pub fn is_costly(&self) -> bool {
+        Draft::is_costly_at(self.cost())
+    }
+
+    /// The same for any command with this cost.
+    #[inline]
+    pub fn is_costly_at(cost: usize) -> bool {
+        cost >= COSTLY_BYTES
     }
 
     /// The command.

@@ -15,6 +15,7 @@
 //!   sequence number, proposes the writes of other nodes if this node is the leader, and requests read
 //!   indexes.
 //! - [`Proposals`] queues the commands and reads of state machines for it, and enforces their deadlines.
+//! - [`Patience`] moves these deadlines for as long as the cluster makes progress.
 //! - [`Clock`] is the time that entries carry, and a [`Timekeeper`] keeps it safe from faulty clocks.
 //! - [`Entry`] and [`Message`] define the formats of the log and of the network. A [`Draft`] is a command
 //!   that is encoded once for both.
@@ -31,6 +32,7 @@ mod coordinator;
 mod draft;
 mod entry;
 mod message;
+mod patience;
 mod proposals;
 mod reads;
 mod relay;
@@ -39,6 +41,7 @@ mod session;
 mod settings;
 mod sorted;
 mod table;
+mod throttle;
 mod writes;
 
 pub use clock::{Clock, ClockMessage, ClockOutput, Situation, Skew, Timekeeper};
@@ -46,6 +49,7 @@ pub use coordinator::{Config, Coordinator, Counters, Output, Proposal, Ticket, W
 pub use draft::Draft;
 pub use entry::{Entry, Order, PREFIX_BYTES, Request, RequestId, Stamp, StateMachine};
 pub use message::{Message, ProposalError};
+pub use patience::{OVERTAKEN_MAX, Patience, Work};
 pub use proposals::{Busy, Completion, Proposals};
 pub use reply::Reply;
 pub use session::{Session, Verdict};

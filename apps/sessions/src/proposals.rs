@@ -2,7 +2,7 @@
 //! leader, and retried.
 //!
 //! A state machine is identified by the prefix of its entries. It assigns a ticket to each command and read,
-//! and gets a [`Completion`] for it within [`limits::KV_ANSWER_WITHIN_MS`].
+//! and gets a [`Completion`] for it, at the latest when the [`Patience`](crate::Patience) is exhausted.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,7 +10,10 @@ use alloc::vec::Vec;
 use base::{Duration, Instant, limits};
 use bytes::Bytes;
 
-use crate::{Coordinator, Draft, PREFIX_BYTES, Reply, StateMachine, WriteError};
+use crate::{Coordinator, Draft, PREFIX_BYTES, Reply, StateMachine, Work, WriteError};
+
+/// Costly commands that wait leave this much room for others.
+const SPARED_BYTES: usize = 64 * 1024;
 
 /// It must not be used again while it is pending, and its stream must be less than 2^63.
 type Ticket = crate::Ticket<u64>;
@@ -40,18 +43,23 @@ struct Waiting {
     machine: StateMachine,
     ticket: Ticket,
     draft: Draft,
-    deadline: Instant,
+    submitted: Instant,
 }
 
 /// Pending commands and reads, except for the writes that the coordinator tracks.
 #[derive(Debug, Default)]
 pub struct Proposals {
     machines: Vec<[u8; PREFIX_BYTES]>,
-    /// Sorted by deadline. Invariant: at most [`limits::KV_PIPELINE_MAX`].
+    /// The oldest first. Invariant: at most [`limits::KV_PIPELINE_MAX`].
     waiting: VecDeque<Waiting>,
-    /// Invariant: the total length of the waiting commands, at most [`limits::KV_HELD_MAX_BYTES`].
+    /// Invariant: the total length of the waiting commands.
     waiting_bytes: usize,
-    /// Pending reads, sorted by deadline. Invariant: at most [`limits::KV_WRITES_IN_FLIGHT_MAX`].
+    /// Whether the last of them is new, and has had no chance to pass the others.
+    is_last_new: bool,
+    /// When the oldest command or read may have waited for too long.
+    review_at: Instant,
+    /// Pending reads and when they were submitted, the oldest first. Invariant: at most
+    /// [`limits::KV_WRITES_IN_FLIGHT_MAX`].
     reads: VecDeque<(Instant, Ticket)>,
     /// Pending reads that are confirmed. They complete immediately, unless a restore is in progress.
     confirmed: Vec<Ticket>,
@@ -80,8 +88,18 @@ impl Proposals {
     /// When to call [`Self::advance`] at the latest.
     #[inline]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let command = self.waiting.front().map(|waiting| waiting.deadline);
-        Instant::earliest([command, self.reads.front().map(|(at, _)| *at)])
+        (!self.is_idle()).then_some(self.review_at)
+    }
+
+    /// Whether a command waits for room.
+    pub fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Something is about to be submitted.
+    fn plan_review(&mut self, now: Instant) {
+        let due = now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
+        self.review_at = if self.is_idle() { due } else { self.review_at.min(due) };
     }
 
     /// Reports the result of a command.
@@ -132,16 +150,22 @@ impl Proposals {
             self.complete(ticket, Err(WriteError::TooLarge));
             return Ok(());
         }
-        if !self.waiting.is_empty()
-            && (self.waiting.len() >= limits::KV_PIPELINE_MAX
-                || self.waiting_bytes + length > limits::KV_HELD_MAX_BYTES)
+        let bytes_max = match (command.is_costly(), self.waiting.front()) {
+            (_, None) => length,
+            (true, Some(_)) => limits::KV_HELD_MAX_BYTES,
+            (false, Some(first)) => {
+                limits::KV_HELD_MAX_BYTES.max(first.draft.length()) + SPARED_BYTES
+            }
+        };
+        if self.waiting.len() >= limits::KV_PIPELINE_MAX || self.waiting_bytes + length > bytes_max
         {
             return Err(Busy);
         }
-        let deadline = now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
+        self.plan_review(now);
         let machine = StateMachine::Named(prefix);
         self.waiting_bytes += length;
-        self.waiting.push_back(Waiting { machine, ticket, draft: command, deadline });
+        self.waiting.push_back(Waiting { machine, ticket, draft: command, submitted: now });
+        self.is_last_new = true;
         Ok(())
     }
 
@@ -157,8 +181,8 @@ impl Proposals {
         if self.reads.len() >= limits::KV_WRITES_IN_FLIGHT_MAX {
             return Err(Busy);
         }
-        let deadline = now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
-        self.reads.push_back((deadline, ticket));
+        self.plan_review(now);
+        self.reads.push_back((now, ticket));
         self.new_reads.push(ticket);
         Ok(())
     }
@@ -169,8 +193,8 @@ impl Proposals {
         self.completions.pop_front()
     }
 
-    /// Completes reads, starts commands for which there is room, and reports those whose deadline has passed.
-    /// `tag` turns a ticket into one of the coordinator, whose results the caller passes back.
+    /// Completes reads, and reports the commands and reads that have waited in vain. `tag` turns a ticket
+    /// into one of the coordinator, whose results the caller passes back.
     pub fn advance<S: Copy + Ord>(
         &mut self,
         coordinator: &mut Coordinator<S>,
@@ -191,19 +215,83 @@ impl Proposals {
                 }
             }
         }
-        while let Some((_, ticket)) = self.reads.pop_front_if(|(at, _)| *at <= now) {
+        if now >= self.review_at {
+            self.expire(coordinator, &tag, now);
+        }
+    }
+
+    #[cold]
+    fn expire<S: Copy + Ord>(
+        &mut self,
+        coordinator: &mut Coordinator<S>,
+        tag: &impl Fn(Ticket) -> crate::Ticket<S>,
+        now: Instant,
+    ) {
+        let next_deadline = |coordinator: &mut Coordinator<S>, work, submitted: Instant| {
+            let own = Some(submitted + coordinator.patience().timeout()).filter(|at| *at > now);
+            own.or_else(|| coordinator.patience_mut().extend(work, now))
+        };
+        let mut deadlines = [None; 2];
+        while let Some(&(submitted, ticket)) = self.reads.front() {
+            deadlines[0] = next_deadline(coordinator, Work::Read, submitted);
+            if deadlines[0].is_some() {
+                break;
+            }
+            self.reads.pop_front();
             self.confirmed.retain(|confirmed| *confirmed != ticket);
             coordinator.cancel_read(tag(ticket));
             self.completions.push_back((ticket, Completion::ReadFailed));
         }
-        while let Some(late) = self.pop_waiting(|waiting| waiting.deadline <= now) {
+        while let Some(late) = self.pop_waiting(|waiting| {
+            deadlines[1] = next_deadline(coordinator, Work::Write, waiting.submitted);
+            deadlines[1].is_none()
+        }) {
             self.complete(late.ticket, Err(WriteError::NotExecuted));
         }
-        while let Some(next) =
-            self.pop_waiting(|waiting| coordinator.has_room(waiting.draft.length()))
+        self.review_at = Instant::earliest(deadlines).unwrap_or(now);
+    }
+
+    /// Starts the oldest command, if there is room for it. Returns whether it has.
+    pub fn start_oldest<S: Copy + Ord>(
+        &mut self,
+        coordinator: &mut Coordinator<S>,
+        tag: impl Fn(Ticket) -> crate::Ticket<S>,
+        now: Instant,
+    ) -> bool {
+        let oldest = self.pop_waiting(|waiting| coordinator.has_room(&waiting.draft));
+        oldest.map(|oldest| oldest.start(coordinator, tag, now)).is_some()
+    }
+
+    /// Starts the command that was just submitted, if it is not costly, and passes only other streams.
+    #[inline]
+    pub fn start_cheap<S: Copy + Ord>(
+        &mut self,
+        coordinator: &mut Coordinator<S>,
+        tag: impl Fn(Ticket) -> crate::Ticket<S>,
+        now: Instant,
+    ) {
+        let Some(last) = self.waiting.back().filter(|_| self.is_last_new) else { return };
+        self.is_last_new = false;
+        let mut earlier = self.waiting.iter().rev().skip(1);
+        if !last.draft.is_costly()
+            && coordinator.has_room(&last.draft)
+            && earlier.all(|other| other.ticket.stream != last.ticket.stream)
+            && let Some(last) = self.waiting.pop_back()
         {
-            let Waiting { machine, ticket, draft, deadline } = next;
-            coordinator.submit_write(tag(ticket), machine, draft, deadline, now);
+            self.waiting_bytes -= last.draft.length();
+            last.start(coordinator, tag, now);
         }
+    }
+}
+
+impl Waiting {
+    fn start<S: Copy + Ord>(
+        self,
+        coordinator: &mut Coordinator<S>,
+        tag: impl Fn(Ticket) -> crate::Ticket<S>,
+        now: Instant,
+    ) {
+        let deadline = self.submitted + coordinator.patience().timeout();
+        coordinator.submit_write(tag(self.ticket), self.machine, self.draft, deadline, now);
     }
 }

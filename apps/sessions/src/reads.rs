@@ -2,9 +2,11 @@
 //!
 //! A read may be executed on this node's state once that state includes everything that was committed when
 //! the read arrived (ReadIndex, section 6.4 of Ongaro's dissertation). The read index says how far that is.
-//! Consensus determines it in a round, which is identified by a context. There is one round at a time, and
-//! the reads that arrive meanwhile share the next one. A failed round is repeated with a new context, because
-//! a late response to the old one proves nothing about reads that arrived later.
+//! Consensus determines it in a round, which is identified by a context. The reads that arrive meanwhile
+//! share the next one. That begins when the round is over, or is late. Over a distance, rounds overlap.
+//!
+//! A late answer still counts. An answer confirms the reads of its round and of all earlier ones, but proves
+//! nothing about reads that arrived later. So no context is used twice.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
@@ -14,6 +16,8 @@ use crate::coordinator::Ticket;
 
 /// Number of bits in a context that count the rounds of an epoch. The higher bits contain the epoch.
 const CONTEXT_BITS: u32 = 40;
+/// So many rounds wait for their answers. The reads of an older one are left to the next.
+const ROUNDS_MAX: usize = 16;
 
 /// Waiting reads, grouped by round.
 #[derive(Debug)]
@@ -24,18 +28,12 @@ pub(crate) struct Reads<S> {
     collecting: BTreeSet<Ticket<S>>,
     /// The earliest start of the next round.
     begin_at: Instant,
-    /// The current round.
-    round: Option<Round<S>>,
+    /// The same for new reads over a distance.
+    overlap_at: Option<Instant>,
+    /// The contexts and the reads of the rounds without an answer, in order.
+    rounds: VecDeque<(u64, BTreeSet<Ticket<S>>)>,
     /// Completed rounds whose read index is not applied yet, in order.
     confirmed: VecDeque<(LogIndex, BTreeSet<Ticket<S>>)>,
-}
-
-#[derive(Debug)]
-struct Round<S> {
-    context: u64,
-    tickets: BTreeSet<Ticket<S>>,
-    /// When the round times out.
-    end_at: Instant,
 }
 
 impl<S: Copy + Ord> Reads<S> {
@@ -45,16 +43,17 @@ impl<S: Copy + Ord> Reads<S> {
             next_context: epoch << CONTEXT_BITS,
             collecting: BTreeSet::new(),
             begin_at: Instant::ORIGIN,
-            round: None,
+            overlap_at: None,
+            rounds: VecDeque::new(),
             confirmed: VecDeque::new(),
         }
     }
 
     /// Number of waiting reads.
     pub fn len(&self) -> usize {
-        let in_round = self.round.as_ref().map_or(0, |round| round.tickets.len());
+        let in_rounds: usize = self.rounds.iter().map(|(_, tickets)| tickets.len()).sum();
         let confirmed: usize = self.confirmed.iter().map(|(_, tickets)| tickets.len()).sum();
-        self.collecting.len() + in_round + confirmed
+        self.collecting.len() + in_rounds + confirmed
     }
 
     /// Adds a read to the next round.
@@ -66,64 +65,81 @@ impl<S: Copy + Ord> Reads<S> {
     /// Removes a read that is no longer needed.
     pub fn cancel(&mut self, ticket: Ticket<S>) {
         self.collecting.remove(&ticket);
-        if let Some(round) = &mut self.round {
-            round.tickets.remove(&ticket);
+        for (_, tickets) in &mut self.rounds {
+            tickets.remove(&ticket);
         }
         for (_, tickets) in &mut self.confirmed {
             tickets.remove(&ticket);
         }
     }
 
-    /// Starts the next round, if there are reads for it and it may start. Returns its context.
-    pub fn begin(&mut self, now: Instant) -> Option<u64> {
-        if self.round.is_some() || self.collecting.is_empty() || now < self.begin_at {
-            return None;
+    /// Whether a read has no read index yet.
+    #[inline]
+    fn is_any_unconfirmed(&self) -> bool {
+        !self.collecting.is_empty() || self.rounds.iter().any(|(_, tickets)| !tickets.is_empty())
+    }
+
+    /// Starts the next round, if there are reads for it and it may start. Returns its context. The round trip
+    /// is zero on a LAN.
+    pub fn begin(&mut self, round_trip: Duration, now: Instant) -> Option<u64> {
+        self.poll_timeout().filter(|at| *at <= now)?;
+        if self.rounds.len() == ROUNDS_MAX {
+            self.give_up(0);
         }
         let context = self.next_context;
         self.next_context += 1;
-        let tickets = core::mem::take(&mut self.collecting);
-        let end_at = now + Duration::from_millis(limits::KV_RETRY_AFTER_MS);
-        self.round = Some(Round { context, tickets, end_at });
+        self.rounds.push_back((context, core::mem::take(&mut self.collecting)));
+        self.begin_at = now + Duration::from_millis(limits::KV_RETRY_AFTER_MS);
+        let overlaps = round_trip > Duration::ZERO && self.rounds.len() < ROUNDS_MAX / 2;
+        self.overlap_at = overlaps.then(|| now + Duration::from_nanos(round_trip.as_nanos() / 2));
         Some(context)
+    }
+
+    fn position(&self, context: u64) -> Option<usize> {
+        self.rounds.iter().position(|(other, _)| *other == context)
     }
 
     /// Completes the round with this context. Its reads may be executed once `index` is applied.
     pub fn confirm(&mut self, context: u64, index: LogIndex) {
-        if let Some(round) = self.round.take_if(|round| round.context == context) {
-            self.confirmed.push_back((index, round.tickets));
+        let Some(position) = self.position(context) else { return };
+        for _ in 0..=position {
+            self.confirmed.extend(self.rounds.pop_front().map(|(_, tickets)| (index, tickets)));
+        }
+        if self.rounds.is_empty() {
+            self.begin_at = Instant::ORIGIN;
         }
     }
 
     /// Handles the failure of the round with this context. Its reads wait for the next round.
     pub fn fail(&mut self, context: u64, now: Instant) {
-        if self.round.as_ref().is_some_and(|round| round.context == context) {
-            self.restart(now + Duration::from_millis(limits::KV_REFUSED_RETRY_AFTER_MS));
+        let Some(position) = self.position(context) else { return };
+        self.give_up(position);
+        self.overlap_at = None;
+        if position == self.rounds.len() {
+            self.begin_at = now + Duration::from_millis(limits::KV_REFUSED_RETRY_AFTER_MS);
         }
     }
 
-    /// Aborts the current round, if there is one. Its reads wait for the next round, which may start at
-    /// `begin_at`.
+    /// Aborts all rounds. Their reads wait for the next round, which may start at `begin_at`.
     pub fn restart(&mut self, begin_at: Instant) {
-        self.begin_at = begin_at;
-        if let Some(round) = self.round.take() {
-            round.tickets.into_iter().for_each(|ticket| self.add(ticket));
-        }
+        (self.begin_at, self.overlap_at) = (begin_at, None);
+        (0..self.rounds.len()).rev().for_each(|position| self.give_up(position));
     }
 
-    /// Aborts the current round if it has timed out.
-    pub fn handle_timeout(&mut self, now: Instant) {
-        if self.round.as_ref().is_some_and(|round| round.end_at <= now) {
-            self.restart(now);
-        }
+    /// Leaves the reads of a round to the one after it.
+    #[cold]
+    fn give_up(&mut self, position: usize) {
+        let Some((_, tickets)) = self.rounds.remove(position) else { return };
+        let next =
+            self.rounds.get_mut(position).map_or(&mut self.collecting, |(_, tickets)| tickets);
+        next.extend(tickets);
     }
 
-    /// When the current round times out, or the next one may start.
+    /// When the next round may start.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        match &self.round {
-            Some(round) => Some(round.end_at),
-            None if self.collecting.is_empty() => None,
-            None => Some(self.begin_at),
-        }
+        let overlap_at =
+            self.overlap_at.filter(|at| *at < self.begin_at && !self.collecting.is_empty());
+        self.is_any_unconfirmed().then(|| overlap_at.unwrap_or(self.begin_at))
     }
 
     /// The next reads that may be executed when everything up to `applied` is applied. Rounds keep their
@@ -138,9 +154,10 @@ impl<S: Copy + Ord> Reads<S> {
     /// # Panics
     /// If one is violated.
     pub fn check_invariants(&self) {
-        if let Some(round) = &self.round {
-            assert!(round.context < self.next_context, "a context is never used again");
-            assert!(round.tickets.is_disjoint(&self.collecting), "a read waits in one place");
+        assert!(self.rounds.len() <= ROUNDS_MAX, "few rounds wait");
+        for (context, tickets) in &self.rounds {
+            assert!(*context < self.next_context, "a context is never used again");
+            assert!(tickets.is_disjoint(&self.collecting), "a read waits in one place");
         }
     }
 }
@@ -161,32 +178,56 @@ mod tests {
     fn reads_that_come_during_a_round_share_the_next() {
         let mut reads = Reads::new(1);
         reads.add(ticket(0));
-        let first = reads.begin(at(0)).unwrap();
+        let first = reads.begin(Duration::ZERO, at(0)).unwrap();
         reads.add(ticket(1));
         reads.add(ticket(2));
-        assert_eq!(reads.begin(at(0)), None);
+        assert_eq!(reads.begin(Duration::ZERO, at(0)), None);
         reads.confirm(first, LogIndex(5));
         assert_eq!(reads.take_answerable(LogIndex(4)), None);
         assert_eq!(reads.take_answerable(LogIndex(5)), Some([ticket(0)].into()));
-        let second = reads.begin(at(1)).unwrap();
+        let second = reads.begin(Duration::ZERO, at(1)).unwrap();
         reads.confirm(second, LogIndex(5));
         assert_eq!(reads.take_answerable(LogIndex(5)), Some([ticket(1), ticket(2)].into()));
     }
 
-    /// A late response to an old round must not confirm a new one.
     #[test]
-    fn a_repeated_round_has_a_context_of_its_own() {
+    fn over_a_distance_new_reads_do_not_wait_for_the_round_before() {
+        let (mut reads, round_trip) = (Reads::new(1), Duration::from_millis(100));
+        reads.add(ticket(0));
+        reads.begin(round_trip, at(0)).unwrap();
+        assert_eq!(reads.poll_timeout(), Some(at(limits::KV_RETRY_AFTER_MS)));
+        reads.add(ticket(1));
+        assert_eq!(reads.begin(round_trip, at(49)), None);
+        assert!(reads.begin(round_trip, at(50)).is_some());
+    }
+
+    #[test]
+    fn a_late_answer_confirms_its_own_reads_and_no_later_ones() {
         let mut reads = Reads::new(1);
         reads.add(ticket(0));
-        let first = reads.begin(at(0)).unwrap();
-        reads.handle_timeout(at(limits::KV_RETRY_AFTER_MS));
-        let second = reads.begin(at(limits::KV_RETRY_AFTER_MS)).unwrap();
+        let first = reads.begin(Duration::ZERO, at(0)).unwrap();
+        reads.add(ticket(1));
+        let second = reads.begin(Duration::ZERO, at(limits::KV_RETRY_AFTER_MS)).unwrap();
         assert_ne!(first, second);
         reads.confirm(first, LogIndex(1));
-        assert_eq!(reads.take_answerable(LogIndex(1)), None);
+        assert_eq!(reads.take_answerable(LogIndex(9)), Some([ticket(0)].into()));
+        assert_eq!(reads.take_answerable(LogIndex(9)), None);
         reads.confirm(second, LogIndex(1));
-        assert_eq!(reads.take_answerable(LogIndex(1)), Some([ticket(0)].into()));
+        assert_eq!(reads.take_answerable(LogIndex(1)), Some([ticket(1)].into()));
         assert!(Reads::<u64>::new(2).next_context > reads.next_context);
+    }
+
+    #[test]
+    fn a_later_round_makes_up_for_any_number_of_lost_ones() {
+        let mut reads = Reads::new(1);
+        reads.add(ticket(0));
+        let begin = |_| reads.begin(Duration::ZERO, reads.poll_timeout().unwrap()).unwrap();
+        let contexts: Vec<u64> = (0..10 * ROUNDS_MAX).map(begin).collect();
+        reads.check_invariants();
+        reads.confirm(contexts[contexts.len() - 1], LogIndex(1));
+        let answerable = core::iter::from_fn(|| reads.take_answerable(LogIndex(1)));
+        assert_eq!(Vec::from_iter(answerable.flatten()), [ticket(0)]);
+        assert_eq!(reads.poll_timeout(), None);
     }
 
     #[test]
@@ -194,12 +235,12 @@ mod tests {
         let mut reads = Reads::new(1);
         reads.add(ticket(0));
         reads.add(ticket(1));
-        let first = reads.begin(at(0)).unwrap();
+        let first = reads.begin(Duration::ZERO, at(0)).unwrap();
         reads.fail(first, at(1));
-        assert_eq!(reads.begin(at(1)), None);
+        assert_eq!(reads.begin(Duration::ZERO, at(1)), None);
         reads.cancel(ticket(0));
         let later = reads.poll_timeout().unwrap();
-        let second = reads.begin(later).unwrap();
+        let second = reads.begin(Duration::ZERO, later).unwrap();
         reads.confirm(second, LogIndex(0));
         assert_eq!(reads.take_answerable(LogIndex(0)), Some([ticket(1)].into()));
         assert_eq!((reads.len(), reads.poll_timeout()), (0, None));

@@ -7,12 +7,16 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use base::{Instant, limits};
+use base::{Duration, Instant, limits};
 
 use crate::coordinator::Ticket;
 use crate::draft::Draft;
 use crate::entry::StateMachine;
 use crate::sorted::SortedQueue;
+use crate::throttle::Throttle;
+
+/// Costly writes leave this much room for others.
+const SPARED_BYTES: usize = limits::KV_WRITES_IN_FLIGHT_MIN_BYTES - limits::ENTRY_PAYLOAD_MAX_BYTES;
 
 /// The progress of a write's latest attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,12 +36,13 @@ pub(crate) struct Pending<S> {
     pub machine: StateMachine,
     /// The command.
     pub draft: Draft,
-    /// When the write is abandoned.
+    /// When it was admitted.
+    pub started: Instant,
+    /// When the write is abandoned, unless others make progress.
     pub deadline: Instant,
     /// The progress of the latest attempt.
     pub stage: Stage,
-    /// Number of attempts that may have added the write to a log: they were sent and not rejected. There are
-    /// only a few before the deadline.
+    /// Number of attempts that may have added the write to a log: they were sent and not rejected.
     pub unresolved: u16,
     /// When the write is due: it must be sent or abandoned. Not later than `deadline`.
     act_at: Instant,
@@ -59,6 +64,7 @@ pub(crate) struct Writes<S> {
     bytes: usize,
     /// The limit of `bytes`.
     pub bytes_max: usize,
+    throttle: Throttle,
 }
 
 impl<S: Copy + Ord> Writes<S> {
@@ -71,6 +77,7 @@ impl<S: Copy + Ord> Writes<S> {
             agenda: SortedQueue::default(),
             bytes: 0,
             bytes_max: limits::KV_WRITES_IN_FLIGHT_MAX_BYTES,
+            throttle: Throttle::default(),
         }
     }
 
@@ -89,10 +96,14 @@ impl<S: Copy + Ord> Writes<S> {
         self.bytes
     }
 
-    /// Whether there is room for a write whose command has this many bytes.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    /// Whether this write may start.
+    pub fn has_room(&self, draft: &Draft) -> bool {
+        let bytes = self.bytes + draft.length();
         self.next - self.low_water() < limits::KV_WRITES_IN_FLIGHT_MAX as u64
-            && self.bytes + bytes <= self.bytes_max
+            && bytes <= self.bytes_max
+            && (!draft.is_costly()
+                || self.throttle.pending() == 0
+                || self.throttle.has_room() && bytes + SPARED_BYTES <= self.bytes_max)
     }
 
     /// Adds a write and assigns its sequence number. It is due immediately.
@@ -104,10 +115,13 @@ impl<S: Copy + Ord> Writes<S> {
         ticket: Ticket<S>,
         machine: StateMachine,
         draft: Draft,
-        deadline: Instant,
+        (deadline, round_trip): (Instant, Duration),
         now: Instant,
     ) -> u64 {
-        assert!(self.has_room(draft.length()), "the caller asked whether there is room");
+        assert!(self.has_room(&draft), "the caller asked whether there is room");
+        if draft.is_costly() {
+            self.throttle.start(draft.cost(), round_trip, now);
+        }
         let sequence = self.next;
         self.next += 1;
         self.bytes += draft.length();
@@ -115,7 +129,16 @@ impl<S: Copy + Ord> Writes<S> {
         let act_at = now.min(deadline);
         self.agenda.insert((act_at, sequence), ());
         let stage = Stage::Waiting;
-        let pending = Pending { ticket, machine, draft, deadline, stage, unresolved: 0, act_at };
+        let pending = Pending {
+            ticket,
+            machine,
+            draft,
+            started: now,
+            deadline,
+            stage,
+            unresolved: 0,
+            act_at,
+        };
         self.pending.insert(sequence, pending);
         sequence
     }
@@ -165,6 +188,17 @@ impl<S: Copy + Ord> Writes<S> {
         self.reschedule(sequence, Stage::Waiting, act_at);
     }
 
+    /// Gives a write a later deadline. It is due again at `act_at`.
+    ///
+    /// # Panics
+    /// If it is not pending.
+    pub fn extend(&mut self, sequence: u64, deadline: Instant, act_at: Instant) {
+        let pending = self.pending.get_mut(&sequence).expect("the write is under way");
+        pending.deadline = deadline;
+        let stage = pending.stage;
+        self.reschedule(sequence, stage, act_at);
+    }
+
     /// Handles the rejection of an attempt, which certainly did not add the write to a log. Returns the
     /// number of other attempts that may have done so, or `None` if the write is no longer pending.
     pub fn refuse(&mut self, sequence: u64, act_at: Instant) -> Option<u16> {
@@ -195,9 +229,20 @@ impl<S: Copy + Ord> Writes<S> {
         }
     }
 
-    /// Removes a write that was executed or abandoned. Returns its ticket.
-    pub fn settle(&mut self, sequence: u64) -> Option<Ticket<S>> {
+    /// Removes a write that was executed or abandoned. Returns its ticket. If its entry is applied, `applied`
+    /// has the round trip and the time.
+    pub fn settle(
+        &mut self,
+        sequence: u64,
+        applied: Option<(Duration, Instant)>,
+    ) -> Option<Ticket<S>> {
         let pending = self.pending.remove(&sequence)?;
+        if pending.draft.is_costly() {
+            self.throttle.end(pending.draft.cost());
+            if let Some((round_trip, now)) = applied {
+                self.throttle.note_committed(pending.draft.cost(), round_trip, now);
+            }
+        }
         self.bytes -= pending.draft.length();
         self.by_stream.remove(&(pending.ticket.stream, sequence));
         self.agenda.remove(&(pending.act_at, sequence));
@@ -212,6 +257,8 @@ impl<S: Copy + Ord> Writes<S> {
         let bytes: usize = self.pending.values().map(|pending| pending.draft.length()).sum();
         assert_eq!(self.bytes, bytes, "the bytes are the sum of all bytes");
         assert!(bytes <= self.bytes_max, "the bytes under way have a limit");
+        let costly = self.pending.values().map(|it| &it.draft).filter(|draft| draft.is_costly());
+        assert_eq!(self.throttle.pending(), costly.map(Draft::cost).sum(), "so are the costs");
         assert!(
             self.next - self.low_water() <= limits::KV_WRITES_IN_FLIGHT_MAX as u64,
             "sequences stay within their window"

@@ -71,7 +71,7 @@ impl Node {
                 return self.coordinator.handle_out_of_order(request.id, now);
             }
         };
-        if let Some(ticket) = self.coordinator.handle_settled(request.id) {
+        if let Some(ticket) = self.coordinator.handle_settled(request.id, now) {
             self.done.push((ticket.number, result));
         }
     }
@@ -175,6 +175,6 @@ fn a_read_waits_until_its_index_is_applied() {
     node.coordinator.submit_read(ticket);
     let context = node.coordinator.begin_read_round(now).unwrap();
     node.coordinator.handle_read_ready(context, LogIndex(3));
-    assert_eq!(node.coordinator.take_answerable(LogIndex(2)), None);
-    assert_eq!(node.coordinator.take_answerable(LogIndex(3)), Some([ticket].into()));
+    assert_eq!(node.coordinator.take_answerable(LogIndex(2), now), None);
+    assert_eq!(node.coordinator.take_answerable(LogIndex(3), now), Some([ticket].into()));
 }

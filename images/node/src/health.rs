@@ -196,6 +196,11 @@ impl Monitor {
             || self.last.as_ref().is_none_or(|last| last.leader != leader)
     }
 
+    /// Whether this node leads or is answered by its leader, apart from short interruptions.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.is_connected
+    }
+
     /// When the node needs an iteration for the next observation.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.is_timed.then(|| self.observed + OBSERVE_EVERY)

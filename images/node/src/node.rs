@@ -43,6 +43,7 @@ mod iteration;
 mod network;
 mod nics;
 mod proposals;
+mod publishing;
 mod requests;
 mod seizure;
 mod shutdown;
@@ -55,6 +56,7 @@ mod time;
 mod tracing;
 mod view;
 mod waiting;
+mod warnings;
 
 use applying::Incoming;
 use executing::Issuer;
@@ -111,6 +113,9 @@ pub struct Node {
     log: LogBuffer,
     monitor: Monitor,
     shortages: Shortages,
+    /// How many evicted clients have been reported.
+    evicted: u64,
+    publishing: publishing::Publishing,
     outputs: VecDeque<Output>,
     console: Console,
     /// Commands that the node executes in the store, by their client.
@@ -258,6 +263,8 @@ impl Node {
             log,
             monitor: Monitor::default(),
             shortages: Shortages::default(),
+            evicted: 0,
+            publishing: publishing::Publishing::default(),
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),
             has_moved: false,
@@ -352,7 +359,7 @@ impl Node {
         self.note_time(now);
         self.pending = Pending::Anything;
         // Work that has paused for heartbeats is due at once, and goes on here.
-        self.state.machine_mut().handle_pause();
+        self.replica.note_work(self.state.machine_mut().handle_pause() as u64);
         self.clients.resume_etcd();
         self.replica.handle_timeout(now);
         self.traffic.handle_timeout(now);

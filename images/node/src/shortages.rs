@@ -11,6 +11,8 @@ use telemetry::{LogBuffer, Page};
 
 /// How long a shortage is a warning after its last report, and how often it is logged.
 const LASTS: Duration = Duration::from_secs(60);
+/// The end of a shortage that lasts.
+const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
 #[derive(Debug)]
 struct Shortage {
@@ -48,13 +50,47 @@ impl Shortages {
         }
     }
 
+    /// The same for a shortage that lasts until [`Shortages::end`]. It counts once, unless its text changes.
+    #[cold]
+    pub(crate) fn begin(
+        &mut self,
+        component: &str,
+        resource: &'static str,
+        text: Cow<'static, str>,
+        log: &mut LogBuffer,
+        now: Instant,
+    ) {
+        if let Some(it) = self.0.iter_mut().find(|it| it.resource == resource) {
+            if it.text != text {
+                it.log_at = now;
+            } else if it.ends == NEVER {
+                return;
+            }
+        }
+        self.report(component, resource, text, log, now);
+        self.0.iter_mut().filter(|it| it.resource == resource).for_each(|it| it.ends = NEVER);
+    }
+
+    /// Whether a shortage has begun and not ended.
+    pub(crate) fn lasts(&self, resource: &str) -> bool {
+        self.0.iter().any(|it| it.ends == NEVER && it.resource == resource)
+    }
+
+    #[inline]
+    pub(crate) fn end(&mut self, resource: &str, now: Instant) {
+        self.0
+            .iter_mut()
+            .filter(|it| it.ends == NEVER && it.resource == resource)
+            .for_each(|it| it.ends = now);
+    }
+
     /// The resources that were exhausted lately, with their texts.
     pub(crate) fn warnings(&self, now: Instant) -> impl Iterator<Item = (&'static str, &str)> {
         self.0.iter().filter(move |it| now < it.ends).map(|it| (it.resource, &*it.text))
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page, now: Instant) {
-        let help = "Resources that were exhausted in the last minute.";
+        let help = "Resources that are nearly exhausted, or were exhausted in the last minute.";
         page.gauge("coterie_warnings", help, self.warnings(now).count());
         page.metric("coterie_exhausted_total", "counter", "Reports that a resource was exhausted.")
             .by("resource", self.0.iter().map(|it| (it.resource, it.reports)));

@@ -72,6 +72,8 @@ pub enum LogOutput {
     Message { from: NodeId, content: Bytes },
     /// A message from another node to a service on this node.
     ServiceMessage { to: ServiceId, from: NodeId, content: Bytes },
+    /// See [`Links::poll_round_trip`].
+    RoundTrip(base::Duration),
     /// The switch reports that this node is gone.
     Unreachable(NodeId),
     /// The node has another link key on its disk, with this key for secrets.
@@ -343,6 +345,9 @@ impl ReplicatedLog {
             } else if let Some((peer, mtu)) = member.links.poll_mtu() {
                 let text = alloc::format!("the path to node {peer} has an MTU of {mtu}");
                 self.outputs.push_back(LogOutput::Log(log::Level::Warn, "net", text));
+            } else if let Some(round_trip) = member.links.poll_round_trip(now) {
+                member.raft.set_round_trip(round_trip);
+                self.outputs.push_back(LogOutput::RoundTrip(round_trip));
             } else if !self.advance_members(now) {
                 self.forget_sent();
                 self.take_trace();

@@ -56,6 +56,8 @@ pub enum Effect {
     /// says what happens, and what to do. It is logged now and then, and is a warning in the node's health
     /// for a minute.
     Exhausted(&'static str, Cow<'static, str>),
+    /// The same for a shortage that lasts until the node restarts.
+    Warn(&'static str, Cow<'static, str>),
     /// Reserve this, in place of what the service has of the same kind.
     Reserve(Resource),
     /// The service has this many durable records of what it has signed with the node's identity; `None` if it

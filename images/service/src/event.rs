@@ -51,6 +51,8 @@ pub enum Event<'a> {
     Paused(Instant),
     /// The node has been unable to react for this unusually long time: its host may be overloaded.
     Late(base::Duration),
+    /// This is the round trip to the farthest node from now on. It is zero on a LAN, and has an upper bound.
+    RoundTrip(base::Duration),
     /// The date has changed by more than a second, in either direction: [`Instant::ORIGIN`] is now this many
     /// nanoseconds after the beginning of 1970.
     Date(u64),

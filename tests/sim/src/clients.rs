@@ -11,6 +11,7 @@ use crate::counts::{Counts, Kind};
 use crate::etcd::EtcdEvent;
 use crate::ledger::Entries;
 use crate::linearizability::{self, Call, Operation, Outcome};
+use crate::plan::{Plan, Profile};
 
 /// Number of keys. All clients share them, and there are few, so that operations conflict.
 const KEYS: u64 = 4;
@@ -80,6 +81,8 @@ pub struct Clients {
     services: Prng,
     /// The acknowledged entries of the ledger, if there is one.
     entries: Option<Entries>,
+    /// Whether most requests are for the long value.
+    has_bursts: bool,
     clients: Vec<Client>,
     histories: BTreeMap<u64, Vec<Call>>,
     next_value: i64,
@@ -138,13 +141,14 @@ impl Question {
 }
 
 impl Clients {
-    /// Creates this many clients.
-    pub fn new(clients: usize, has_ledger: bool, seed: u64) -> Clients {
+    /// Creates those of a plan.
+    pub fn new(plan: &Plan, seed: u64) -> Clients {
         Clients {
             prng: Prng::new(seed),
             services: Prng::new(!seed),
-            entries: has_ledger.then(Entries::default),
-            clients: vec![Client::default(); clients],
+            entries: plan.has_ledger.then(Entries::default),
+            has_bursts: plan.profile == Profile::Bursts,
+            clients: vec![Client::default(); plan.clients],
             histories: BTreeMap::new(),
             next_value: 0,
             heard: Default::default(),
@@ -193,7 +197,9 @@ impl Clients {
             let operation = if is_read { Operation::Get } else { Operation::Increment };
             return Question { key: VISITS, operation };
         }
-        if self.entries.is_some() && self.services.chance(1, LONG_EVERY) {
+        if self.entries.is_some() && self.services.chance(1, LONG_EVERY)
+            || self.has_bursts && self.services.chance(4, 5)
+        {
             let length = self.services.below(LONG_MAX_BYTES).cast_signed();
             let is_read = self.services.chance(1, 3);
             let operation = if is_read { Operation::Get } else { Operation::Set(length) };
@@ -451,7 +457,7 @@ mod tests {
 
     #[test]
     fn a_stale_read_is_reported() {
-        let mut clients = Clients::new(1, false, 1);
+        let mut clients = Clients::new(&Plan { clients: 1, ..Plan::quiet(1, 3) }, 1);
         let write = ask(&mut clients, 0, Operation::Set(5), 1);
         clients.note_answer(node(1), write, &Reply::Ok, Instant::from_millis(2));
         let read = ask(&mut clients, 0, Operation::Get, 3);
@@ -463,7 +469,7 @@ mod tests {
 
     #[test]
     fn what_a_crash_leaves_unanswered_is_asked_again() {
-        let mut clients = Clients::new(2, false, 1);
+        let mut clients = Clients::new(&Plan { clients: 2, ..Plan::quiet(1, 3) }, 1);
         ask(&mut clients, 0, Operation::Increment, 1);
         assert_eq!(clients.note_crash(node(2)), Vec::<usize>::new());
         assert_eq!(clients.note_crash(node(1)), [0]);

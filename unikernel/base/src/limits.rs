@@ -340,7 +340,7 @@ pub const KV_FIRST_RELEASE_MAX_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum number of pending writes per node; further ones wait in their connections.
 pub const KV_WRITES_IN_FLIGHT_MAX: usize = 1024;
 
-/// Time limit for answering a client, with or without a quorum. Many clients give up after three seconds.
+/// A request fails after this long without progress, on a LAN. Many clients give up after three seconds.
 pub const KV_ANSWER_WITHIN_MS: u64 = 2_650;
 
 // A request survives an election or two before the client sees an error.

@@ -10,7 +10,7 @@ use http1::{Decoder, RequestHead};
 use http2::{StreamId, Width};
 
 use crate::call::{Blocked, Call, Calls};
-use crate::inbox::Pools;
+use crate::inbox::{Pools, Pressure};
 use crate::serial::{PREFACE_HEAD, Serial};
 use crate::status::Failure;
 use crate::wire::Wire;
@@ -164,6 +164,18 @@ impl Connection {
     /// The part of that for messages that are arriving.
     pub fn input_bytes(&self) -> usize {
         self.pools.memory_bytes()
+    }
+
+    /// The size of the next messages that wait for memory before they begin.
+    #[inline]
+    pub fn wanted_bytes(&self) -> usize {
+        self.pools.wanted_bytes()
+    }
+
+    /// Makes long messages wait, or lets them begin with the next poll. The owner should not receive more
+    /// while one waits because of this.
+    pub fn set_pressure(&mut self, pressure: Pressure) {
+        self.pools.pressure = pressure;
     }
 
     /// The next event. Polling also does the work that received bytes cause, and can add output.

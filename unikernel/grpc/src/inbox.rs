@@ -30,6 +30,19 @@ pub struct Pools {
     used_bytes: [usize; 2],
     /// The calls that wait, and for how many bytes.
     waiting: [VecDeque<(CallId, usize)>; 2],
+    pub pressure: Pressure,
+}
+
+/// How short the owner is of memory. Messages that have begun are received in any case.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Pressure {
+    /// All messages may begin.
+    #[default]
+    None,
+    /// Those of more than 16 KiB wait.
+    Some,
+    /// Those of more than 4 KiB wait, and all JSON.
+    High,
 }
 
 fn pool_of(bytes: usize) -> usize {
@@ -38,7 +51,18 @@ fn pool_of(bytes: usize) -> usize {
 
 impl Pools {
     fn has_room(&self, bytes: usize) -> bool {
-        self.used_bytes[pool_of(bytes)] + bytes <= POOL_BYTES[pool_of(bytes)]
+        let is_allowed = match self.pressure {
+            Pressure::None => true,
+            Pressure::Some => bytes <= SMALL_MAX_BYTES,
+            Pressure::High => bytes <= SMALL_MAX_BYTES / 4,
+        };
+        is_allowed && self.used_bytes[pool_of(bytes)] + bytes <= POOL_BYTES[pool_of(bytes)]
+    }
+
+    /// The size of the next messages that wait.
+    #[inline]
+    pub fn wanted_bytes(&self) -> usize {
+        self.waiting.iter().filter_map(VecDeque::front).map(|(_, bytes)| bytes).sum()
     }
 
     /// Removes a call whose wait is over. The bytes go to its [`Inbox::set_reserved`].

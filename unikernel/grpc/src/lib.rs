@@ -44,6 +44,7 @@ use http1::RequestHead;
 use protobuf::Schema;
 
 pub use connection::Connection;
+pub use inbox::Pressure;
 pub use status::{Code, Status};
 
 /// Maximum size of a client's message as protobuf. With a short header, it fits a command of the store.

@@ -65,6 +65,7 @@ impl Calls {
             wait,
             has_written: false,
             is_parked: false,
+            queued_bytes: 0,
             outbox: Default::default(),
         };
         let call = Call { basics, task, client, needs_leader, bytes: 0, lag: None, is_ready: true };

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use acl::{Caller, Denied, Policy, Refusal, Transport};
 use base::Instant;
 use etcdapi::{METHODS, Method};
-use grpc::{CallId, Connection, Event};
+use grpc::{CallId, Connection, Event, Pressure};
 use http1::RequestHead;
 use kv::KvService;
 use kv::service::ClientId;
@@ -20,6 +20,8 @@ use crate::error::Error;
 /// reply, which must move when memory is short.
 const RESTING_BYTES: usize = 6 * 1024;
 const RESTING_CALL_BYTES: usize = 1024;
+/// A connection is not read from while writes of this size wait for the log.
+const QUEUED_MAX_BYTES: usize = 512 * 1024;
 
 pub(super) struct Client {
     id: ClientId,
@@ -30,6 +32,9 @@ pub(super) struct Client {
     pub(super) calls: VecDeque<(CallId, u64)>,
     call_bytes: usize,
     pub(super) response_bytes: usize,
+    /// The part of `call_bytes` for writes that wait for room in the log.
+    queued_bytes: usize,
+    pressure: Pressure,
     /// What the store has been told: the memory in transit, and that at rest.
     pub(super) charged: (usize, usize),
     pub(super) has_moved: bool,
@@ -49,6 +54,8 @@ impl Client {
             calls,
             call_bytes: 0,
             response_bytes: 0,
+            queued_bytes: 0,
+            pressure: Pressure::None,
             charged: (0, 0),
             has_moved: false,
             is_touched: false,
@@ -69,11 +76,53 @@ impl Client {
         call.bytes = size_of::<Call>() + call.task.memory_bytes();
         self.call_bytes += call.bytes;
         self.response_bytes += call.response_bytes();
+        self.queued_bytes += call.basics.queued_bytes;
     }
 
     pub(super) fn discount(&mut self, call: &Call) {
         self.call_bytes -= call.bytes;
         self.response_bytes -= call.response_bytes();
+        self.queued_bytes -= call.basics.queued_bytes;
+    }
+
+    /// Decides how much memory the connection may take now. Returns whether it may receive.
+    #[inline]
+    pub(super) fn ration(&mut self, kv: &mut KvService) -> bool {
+        let is_short = kv.is_short_of_memory();
+        let may_receive = match is_short {
+            true => self.take_turn(kv),
+            false => self.queued_bytes < QUEUED_MAX_BYTES,
+        };
+        if !is_short {
+            self.pressure = Pressure::None;
+        }
+        self.connection.set_pressure(self.pressure);
+        // A client that the node keeps waiting is not idle.
+        self.has_moved |= self.queued_bytes > 0 || self.awaits_memory();
+        may_receive
+    }
+
+    /// While memory is short, one client at a time gets it for a long request.
+    #[cold]
+    fn take_turn(&mut self, kv: &mut KvService) -> bool {
+        let wanted = self.connection.wanted_bytes();
+        // A client that only has output must be heard, because it widens its windows as it reads.
+        let may_receive = self.queued_bytes == 0
+            && kv.may_buffer(self.id, self.connection.input_bytes() + wanted);
+        self.pressure = match () {
+            () if may_receive && wanted > 0 => Pressure::None,
+            () if kv.is_nearly_out_of_memory() => Pressure::High,
+            () => Pressure::Some,
+        };
+        may_receive
+    }
+
+    /// Whether a request waits until the node has more memory.
+    #[inline]
+    pub(super) fn awaits_memory(&self) -> bool {
+        self.pressure != Pressure::None
+            && self.connection.wanted_bytes() > 0
+            && self.connection.input_bytes() < RESTING_CALL_BYTES
     }
 
     /// Handles what has happened on the connection. Returns whether that was anything.
@@ -158,8 +207,8 @@ impl Client {
         let bytes = self.connection.memory_bytes();
         let resting = bytes.min(RESTING_BYTES + self.calls.len() * RESTING_CALL_BYTES);
         let charged = (
-            bytes - resting + self.response_bytes,
-            size_of::<Client>() + resting + self.call_bytes,
+            bytes - resting + self.response_bytes + self.queued_bytes,
+            size_of::<Client>() + resting + self.call_bytes - self.queued_bytes,
         );
         let before = core::mem::replace(&mut self.charged, charged);
         if core::mem::take(&mut self.has_moved) || before != charged {

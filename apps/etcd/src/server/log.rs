@@ -8,7 +8,7 @@ use base::{Duration, Instant};
 use bytes::Bytes;
 use etcdapi::Method;
 use kv::KvService;
-use sessions::{Completion, PREFIX_BYTES, Ticket};
+use sessions::{Completion, Draft, PREFIX_BYTES, Ticket};
 
 use crate::error::Error;
 use crate::store;
@@ -43,8 +43,9 @@ pub(super) struct Log {
     /// The calls that try again when something has ended, or else at that time.
     parked: Vec<u64>,
     pub(super) retry_at: Option<Instant>,
-    /// Whether a write has been refused since then. Later ones must not overtake it for ever.
-    is_busy: bool,
+    /// Whether a cheap write has been refused since then, and a costly one. Later ones of the same kind must
+    /// not overtake it for ever.
+    is_busy: [bool; 2],
     expected_bytes: usize,
     is_ordering: bool,
     /// When the last step of that has ended, and how.
@@ -83,15 +84,16 @@ impl Log {
         (grant, method, request): (Grant, Method, &[u8]),
         now: Instant,
     ) -> bool {
-        if !self.is_busy {
+        let kind = usize::from(Draft::is_costly_at(request.len()));
+        if !self.is_busy[kind] {
             let draft = store::draft(grant, method, request);
-            self.is_busy =
+            self.is_busy[kind] =
                 kv.propose(now, |log| log.submit_command(self.prefix, ticket, draft, now)).is_err();
         }
-        if self.is_busy {
+        if self.is_busy[kind] {
             self.retry_soon(now);
         }
-        !self.is_busy
+        !self.is_busy[kind]
     }
 
     /// Submits a `Resign` for a call that has failed, and repeats it until the log has answered. Otherwise
@@ -146,7 +148,7 @@ impl Log {
     /// The parked calls, if it is time for them.
     pub(super) fn unpark(&mut self, now: Instant) -> Option<Vec<u64>> {
         self.retry_at.take_if(|at| *at <= now)?;
-        self.is_busy = false;
+        self.is_busy = [false; 2];
         Some(core::mem::take(&mut self.parked))
     }
 

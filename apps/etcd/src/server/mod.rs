@@ -40,6 +40,7 @@ use turn::{STEP_BYTES, STEP_WORK, Stop, Turn, Wait};
 
 /// Calls that insist on a leader still wait for an election.
 const LEADERLESS_MAX: Duration = Duration::from_millis(3 * limits::ELECTION_TIMEOUT_MAX_MS);
+const ELECTION_ROUND_TRIPS: u64 = 6;
 /// Often, because the history is short, and clients resume after what they have heard last.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The work of a turn apart from its keys, and of all turns between two looks at the network.
@@ -129,21 +130,23 @@ impl Server {
         transfer: &mut dyn FnMut(&mut grpc::Connection, bool) -> bool,
     ) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        // A client that only has output must be heard, because it widens its windows as it reads.
-        let may_receive = kv.may_buffer(id, client.connection.input_bytes());
-        if !may_receive && !core::mem::replace(&mut client.is_starved, true) {
-            self.starved.push(id);
-            self.log.retry_soon(now);
-        }
+        let may_receive = client.ration(kv);
         if self.is_draining {
             client.connection.go_away();
         }
         loop {
+            let may_receive = may_receive && !client.awaits_memory();
             let has_moved = transfer(&mut client.connection, may_receive);
             client.has_moved |= has_moved;
             if !client.poll(&mut self.calls, kv.machine().policy(), host, now) && !has_moved {
                 break client.charge(kv, now);
             }
+        }
+        if (!may_receive || client.awaits_memory())
+            && !core::mem::replace(&mut client.is_starved, true)
+        {
+            self.starved.push(id);
+            self.log.retry_soon(now);
         }
     }
 
@@ -223,8 +226,10 @@ impl Server {
             self.log.send_resignations(kv, now);
         }
         let (machine, calls) = (kv.machine(), &mut self.calls);
+        let election_ends =
+            || now + LEADERLESS_MAX + kv.patience().round_trip().times(ELECTION_ROUND_TRIPS);
         self.cut_off_at =
-            facts.leader.is_none().then(|| self.cut_off_at.unwrap_or(now + LEADERLESS_MAX));
+            facts.leader.is_none().then(|| self.cut_off_at.unwrap_or_else(election_ends));
         let situation = Situation {
             policy: machine.policy().revision(),
             is_restoring: machine.is_restoring(),
@@ -301,6 +306,7 @@ impl Server {
             return 0;
         };
         client.discount(&call);
+        call.basics.queued_bytes = 0;
         let (connection, peer, log, interests) =
             (&mut client.connection, &client.peer, &mut self.log, &mut self.interests);
         let mut turn = Turn {

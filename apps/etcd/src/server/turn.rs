@@ -6,11 +6,11 @@
 use alloc::vec::Vec;
 
 use acl::{Caller, Denied, Policy, Refusal, Transport};
-use base::{Duration, Instant, limits};
+use base::Instant;
 use bytes::Bytes;
 use etcdapi::Method;
 use grpc::{CallId, Connection};
-use kv::service::ClientId;
+use kv::service::{ClientId, Work};
 use kv::{KvMachine, KvService};
 
 use super::host::{Facts, Host};
@@ -23,7 +23,8 @@ use crate::error::Error;
 pub(super) const STEP_WORK: usize = 2_048;
 /// … and sends about so much.
 pub(super) const STEP_BYTES: usize = 32 * 1024;
-const PARKED_MAX: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
+/// Responses up to this size never wait for memory.
+const SHORT_BYTES: usize = 4 * 1024;
 
 /// Why a call has not succeeded in this turn.
 pub(super) enum Stop {
@@ -62,6 +63,8 @@ pub(super) struct Basics {
     /// Whether that is for a write, whose result the client must learn whatever happens.
     pub(super) has_written: bool,
     pub(super) is_parked: bool,
+    /// The size of its request, if that has found no room in the log in its last turn.
+    pub(super) queued_bytes: usize,
     /// A long part of a response, and how much of it is sent. The connection gets it in pieces, because it
     /// would make a copy, and another one as JSON.
     pub(super) outbox: (Vec<u8>, usize),
@@ -178,9 +181,11 @@ impl Turn<'_> {
         }
     }
 
-    /// While the memory for clients is short, there is only one long response at a time.
+    /// While the memory for clients is short, there is only one long response at a time. Shorter ones take
+    /// turns when it is nearly gone, as when hundreds watch the same key.
     pub(super) fn await_memory(&mut self, bytes: usize) -> Result<(), Stop> {
-        let has_memory = bytes <= 2 * STEP_BYTES
+        let has_memory = bytes <= SHORT_BYTES
+            || bytes <= 2 * STEP_BYTES && !self.kv.is_nearly_out_of_memory()
             || !self.kv.is_short_of_memory()
             || !self.is_client_busy && self.kv.may_buffer(self.client, bytes);
         if has_memory { Ok(()) } else { Err(self.retry()) }
@@ -197,7 +202,11 @@ impl Turn<'_> {
     /// Tries again soon, or fails if that has not helped.
     fn park(&mut self, error: Error) -> Stop {
         let since = if let Wait::Parked(since) = self.call.wait { since } else { self.now };
-        if self.now >= since.max(self.log.ordered.0) + PARKED_MAX {
+        let is_late = self.now >= since.max(self.log.ordered.0) + self.kv.patience().timeout();
+        let waits_for_room = self.call.queued_bytes > 0;
+        if is_late
+            && !(waits_for_room && self.kv.patience_mut().extend(Work::Write, self.now).is_some())
+        {
             return error.into();
         }
         self.call.wait = Wait::Parked(since);
@@ -270,6 +279,7 @@ impl Turn<'_> {
             self.await_memory(reply_bytes)?;
             let command = (self.call.caller.grant, self.call.method, &request[..]);
             if !self.log.write(self.kv, self.call.number, command, reply_bytes, self.now) {
+                self.call.queued_bytes = request.len();
                 return Err(self.park(Error::TooManyRequests));
             }
             (self.call.wait, self.call.has_written, *request) = (Wait::Pending, true, Vec::new());

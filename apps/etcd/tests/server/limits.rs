@@ -166,7 +166,7 @@ fn costly_entries_make_the_node_pause_even_if_they_fail() {
 fn costly_reads_do_not_hold_up_entries() {
     let mut node = Node::new();
     node.fill(0..5_000, 0, 0);
-    node.on_both(kv::KvMachine::handle_pause);
+    node.on_both(|machine| _ = machine.handle_pause());
     node.ok(Txn, json!({"compare": [all(json!({"version": 1}))]}));
     node.on_both(|machine| assert!(!machine.needs_pause()));
 }

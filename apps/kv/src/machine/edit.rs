@@ -78,6 +78,7 @@ impl KvMachine {
             }
             // For Redis, the key is new even if it replaces another one.
             let (kind, deadline_ms) = (self.kind(item), self.deadline_of(Some(item)));
+            self.spend_on_bytes(self.length(item));
             self.put_kind(kind, to, &[Part::ValueOf(item)], deadline_ms, Event::New);
             if removes {
                 self.remove(item, Event::RenameFrom);
@@ -117,6 +118,7 @@ impl KvMachine {
             Part::Bytes(bytes),
             part(end, before),
         ];
+        self.spend_on_bytes(length);
         self.put(key, &value, self.deadline_of(item), event);
         Reply::count(length)
     }

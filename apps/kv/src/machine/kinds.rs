@@ -53,7 +53,7 @@ impl KvMachine {
 
     #[inline(never)]
     pub(super) fn change_collection(&mut self, call: &Call) -> Reply {
-        self.spend_on_bytes(self.length_with(call.key(), 0));
+        self.work += self.length_with(call.key(), 0);
         let Outcome { reply, change } = self.outcome_of(call);
         let Some((value, event)) = change else { return reply };
         let (key, kind) = (call.key(), collections::kind_of(call));

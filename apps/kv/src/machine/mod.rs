@@ -169,6 +169,8 @@ pub struct KvMachine {
     counters: Counters,
     /// See [`KvMachine::needs_pause`].
     work: usize,
+    /// The work of the last entry with a script.
+    script_steps: usize,
     /// The snapshot in progress.
     snapshot: Option<Snapshot>,
     /// The restore in progress.
@@ -210,6 +212,7 @@ impl KvMachine {
             sessions: Sessions::default(),
             counters: Counters::default(),
             work: 0,
+            script_steps: 0,
             snapshot: None,
             restore: None,
             #[cfg(feature = "mutants")]

@@ -1,13 +1,17 @@
 //! Tells when entries have taken so long that the node should see to its heartbeats before the next one.
 //!
 //! Each entry is limited, but a short one can ask for milliseconds of work, and hundreds are committed at
-//! once. Work is counted in the steps of scripts. It has no effect on the state.
+//! once. Work is counted in the steps of scripts. It has no effect on the state. It also tells how long a
+//! replay would take, and how many such writes a node should admit.
 
 use super::KvMachine;
+use crate::command::Write;
 
 /// About 3 ms under emulation.
 const PAUSE_AFTER_STEPS: usize = lua::STEPS_MAX as usize / 4;
 const KEY_STEPS: usize = 16;
+/// So many bytes are copied in a step. A collection is parsed as well, at one byte per step.
+const BYTES_PER_STEP: usize = 4;
 
 impl KvMachine {
     /// Whether the work since [`handle_pause`](Self::handle_pause) is enough.
@@ -16,10 +20,24 @@ impl KvMachine {
         self.work >= PAUSE_AFTER_STEPS
     }
 
-    /// The node has done other things.
+    /// The node has done other things. Returns the work since the last call.
     #[inline]
-    pub fn handle_pause(&mut self) {
-        self.work = 0;
+    pub fn handle_pause(&mut self) -> usize {
+        core::mem::take(&mut self.work)
+    }
+
+    /// Guesses how many bytes a write has to go through beyond its own. A script counts like the last one.
+    #[inline]
+    pub(crate) fn work_bytes_of(&self, write: &Write) -> usize {
+        match write {
+            Write::Collection(call) => self.length_with(call.key(), 0),
+            Write::Append { key, .. }
+            | Write::SetRange { key, .. }
+            | Write::SetBit { key, .. }
+            | Write::Transfer { from: key, .. } => self.length_with(key, 0) / BYTES_PER_STEP,
+            Write::Eval(_) => self.script_steps,
+            _ => 0,
+        }
     }
 
     /// Runs a read that shares its code with entries. Its work does not count, or readers could keep the node
@@ -37,6 +55,6 @@ impl KvMachine {
     }
 
     pub(super) fn spend_on_bytes(&mut self, bytes: usize) {
-        self.work += bytes / 4;
+        self.work += bytes / BYTES_PER_STEP;
     }
 }

@@ -81,7 +81,8 @@ impl KvMachine {
         let mut run = Run { machine: self, grant, steps: lua::STEPS_MAX, is_read_only: false };
         let result = execute(&mut run);
         let left = if result.is_ok() { run.steps } else { 0 };
-        self.work += (lua::STEPS_MAX - left) as usize;
+        self.script_steps = (lua::STEPS_MAX - left) as usize;
+        self.work += self.script_steps;
         match result {
             Ok(reply) => {
                 self.keyspace.end_undo();

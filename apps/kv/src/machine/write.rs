@@ -352,6 +352,7 @@ impl KvMachine {
         }
         let deadline_ms = self.deadline_of(item);
         let head = item.map_or(Part::Zeros(0), Part::ValueOf);
+        self.spend_on_bytes(length);
         self.put(key, &[head, Part::Bytes(tail)], deadline_ms, Event::Append);
         Reply::count(length)
     }

@@ -168,6 +168,16 @@ impl Client {
             && self.weight.held_bytes < limits::KV_HELD_MAX_BYTES
     }
 
+    /// Whether the first command is a `PUBLISH`.
+    pub fn is_publishing(&self) -> bool {
+        matches!(self.slots.front(), Some(Slot { state: State::Deferred(Local::Publish(_)), .. }))
+    }
+
+    /// Whether the last command waits for another service.
+    pub fn is_calling(&self) -> bool {
+        matches!(self.slots.back(), Some(Slot { state: State::Elsewhere { .. }, .. }))
+    }
+
     /// Whether the last command waits to be started.
     pub fn is_blocked(&self) -> bool {
         self.slots.back().is_some_and(|slot| slot.state.is_blocked())

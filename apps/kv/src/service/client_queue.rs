@@ -2,11 +2,11 @@
 
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, LogIndex, limits};
+use base::{Instant, LogIndex, limits};
 use bytes::Bytes;
 
 use super::client::{Answerable, Origin, Phase, Slot, State};
-use super::{ClientId, KvService, Output, Question, SubmitError, Token};
+use super::{ClientId, KvService, Output, Question, SubmitError, Token, Work};
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
 use crate::machine::{Answer, OUT_OF_MEMORY, REVOKED};
 use crate::resp::Reply;
@@ -125,6 +125,7 @@ impl KvService {
         let Some(caller) = self.caller_of(client) else { return State::Answered(REVOKED.into()) };
         let is_write = command.spec.is_write();
         let question = Question::new(client, number);
+        self.calls += 1;
         self.outputs.push_back(Output::Call { question, command, caller });
         State::Elsewhere { is_write }
     }
@@ -133,6 +134,7 @@ impl KvService {
     /// was answered with an error because of the deadline.
     pub fn handle_call_reply(&mut self, question: Question, reply: Reply, now: Instant) {
         let Question { client, number } = question;
+        self.calls = self.calls.saturating_sub(1);
         let slot = self.clients.get_mut(&client).and_then(|client| client.slot(number));
         if let Some(Slot { deadline, state: State::Elsewhere { .. }, .. }) = slot {
             self.deadlines.remove(&(deadline.as_nanos(), client, number));
@@ -152,7 +154,9 @@ impl KvService {
         if alone && self.machine.lacks_room_for(write) {
             return State::Answered(OUT_OF_MEMORY.into());
         }
-        State::WriteToStart(write.draft(self.grant_of(client)))
+        State::WriteToStart(
+            write.draft(self.grant_of(client)).with_work(self.machine.work_bytes_of(write)),
+        )
     }
 
     /// The entry that enables a command may be among those that a restart has yet to apply.
@@ -161,7 +165,7 @@ impl KvService {
     }
 
     pub(super) fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
-        let deadline = self.now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
+        let deadline = self.now + self.patience().timeout();
         let has_deadline = !state.awaits_only_its_turn();
         let known = self.clients.get_mut(&client).expect("the caller has found the client");
         if !core::mem::replace(&mut known.is_listed, true) {
@@ -211,6 +215,7 @@ impl KvService {
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
             && !known.waits_for_change(client, &self.machine, &mut self.waiting)
+            && !self.publishers.hold_back(client, known)
             && let Some((token, entry, state)) = known.pop_if_answerable(is_restoring)
         {
             let answer = match state {
@@ -315,27 +320,10 @@ impl KvService {
         };
         let number = known.next_slot() - 1;
         let slot = known.slots.back().expect("a client that is blocked has a command");
-        let Slot { deadline, token, .. } = *slot;
+        let token = slot.token;
         match &slot.state {
             State::WriteToStart(_) if known.weight.barriers > 0 => {}
-            State::WriteToStart(draft) if !self.coordinator.has_room(draft.length()) => {
-                if !known.is_starved {
-                    known.is_starved = true;
-                    self.starved.push_back(client);
-                }
-            }
-            State::WriteToStart(draft) => {
-                let (index, kib) = ((client, number), (draft.length() / 1024) as u16);
-                self.has_reads_before_writes |= known.weight.reads > 0;
-                self.deadlines.remove(&(deadline.as_nanos(), client, number));
-                let before = self.set_state(client, number, State::Writing { kib });
-                if let Some(State::WriteToStart(draft)) = before {
-                    let sequence = self.start_write(index, draft, deadline);
-                    self.observation
-                        .tell(token, |observer| observer.write_started(token, sequence));
-                }
-                self.feed_starved();
-            }
+            State::WriteToStart(_) => self.offer_write(client),
             State::ReadToStart(read) if known.weight.writes > 0 && read.is_barrier() => {}
             State::ReadToStart(read) => {
                 let read = read.clone();
@@ -352,6 +340,25 @@ impl KvService {
             | State::Deferred(_) => {
                 unreachable!("a client that is blocked has a command that waits to start")
             }
+        }
+    }
+
+    /// Starts the write that is the client's last command. There must be room for it.
+    pub(super) fn start_last_write(&mut self, client: ClientId) {
+        let Some(known) = self.clients.get(&client) else { return };
+        let Some(&Slot { deadline, token, state: State::WriteToStart(ref draft), .. }) =
+            known.slots.back()
+        else {
+            return;
+        };
+        let (number, kib) = (known.next_slot() - 1, (draft.length() / 1024) as u16);
+        self.has_reads_before_writes |= known.weight.reads > 0;
+        self.deadlines.remove(&(deadline.as_nanos(), client, number));
+        if let Some(State::WriteToStart(draft)) =
+            self.set_state(client, number, State::Writing { kib })
+        {
+            let sequence = self.start_write((client, number), draft, deadline);
+            self.observation.tell(token, |observer| observer.write_started(token, sequence));
         }
     }
 
@@ -389,7 +396,7 @@ impl KvService {
     pub(super) fn answer_reads(&mut self) {
         let is_hasty = self.machine.has_bug(Mutant::ReadsDoNotWait);
         let applied = if is_hasty { LogIndex(u64::MAX) } else { self.machine.applied() };
-        while let Some(tickets) = self.coordinator.take_answerable(applied) {
+        while let Some(tickets) = self.coordinator.take_answerable(applied, self.now) {
             for ticket in tickets {
                 self.handle_confirmed(ticket);
             }
@@ -411,13 +418,16 @@ impl KvService {
         self.list(client);
     }
 
-    /// Answers commands whose deadline has passed with an error. The coordinator does this for started
+    /// Answers commands with an error if they have waited in vain. The coordinator does this for started
     /// writes.
     pub(super) fn expire_commands(&mut self) {
         while let Some(&(at, client, number)) = self.deadlines.first()
             && at <= self.now.as_nanos()
         {
             self.deadlines.pop_first();
+            if self.extend_deadline(client, number) {
+                continue;
+            }
             self.counters.timed_out += 1;
             self.give_watch_up(client, number);
             let slot = self.clients.get_mut(&client).and_then(|client| client.slot(number));
@@ -442,16 +452,26 @@ impl KvService {
         }
     }
 
-    /// Lets the next client that waits for room try again. If it succeeds, it calls this for the next one.
-    pub(super) fn feed_starved(&mut self) {
-        while let Some(client) = self.starved.pop_front() {
-            let Some(known) = self.clients.get_mut(&client) else {
-                continue;
-            };
-            known.is_starved = false;
-            if known.is_blocked() {
-                return self.list(client);
-            }
-        }
+    /// Gives a command a later deadline, if others of its kind make progress. Returns whether it has.
+    #[cold]
+    fn extend_deadline(&mut self, client: ClientId, number: u64) -> bool {
+        let Some(known) = self.clients.get_mut(&client) else { return false };
+        // A command that has not started may wait for earlier ones of the other kind.
+        let (awaits_writes, awaits_reads) = (known.weight.writes > 0, known.weight.barriers > 0);
+        let Some(slot) = known.slot(number) else { return false };
+        let work = match slot.state {
+            State::WriteToStart(_) if awaits_reads => Work::Read,
+            State::WriteToStart(_) => Work::Write,
+            State::ReadToStart(_) if awaits_writes => Work::Write,
+            State::Elsewhere { is_write: true } => Work::Other,
+            State::Elsewhere { is_write: false } => return false,
+            _ => Work::Read,
+        };
+        let Some(deadline) = self.coordinator.patience_mut().extend(work, self.now) else {
+            return false;
+        };
+        slot.deadline = deadline;
+        self.deadlines.insert((deadline.as_nanos(), client, number));
+        true
     }
 }

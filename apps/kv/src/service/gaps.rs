@@ -12,11 +12,14 @@ use super::{ClientId, KvService, Token};
 use crate::command::{Local, Read, Subscription};
 use crate::resp::Reply;
 
-/// A node counts as cut off after this long without a leader: when its commands fail, too.
+/// A node that has just started counts as cut off after this long without a leader, when its commands fail.
 pub(super) const CUT_OFF_AFTER: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
 
 pub(super) const SKIPPED: Reply = Reply::error(
     "ERR disconnected: this node has skipped messages by loading a snapshot; subscribe and read again",
+);
+pub(super) const MISSED: Reply = Reply::error(
+    "ERR disconnected: this node has missed messages from another node; subscribe and read again",
 );
 pub(super) const UNMATCHED: Reply =
     Reply::error("ERR disconnected: matching the patterns on this node is too much work");

@@ -19,6 +19,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS / 5
 /// Commands of up to this length are received even when memory is short.
 const SHORT_COMMAND_BYTES: usize = 4 * 1024;
 
+/// Beyond so many commands for other services, pipelines wait. The ledger would refuse twice as many.
+const PIPELINED_CALLS_MAX: usize = limits::LEDGER_WAITING_MAX / 2;
+
 /// Exhausted memory is freed beyond the limit by this much, so that the search for clients is rare.
 const SPARE_BYTES: usize = 128 * 1024;
 
@@ -128,6 +131,16 @@ impl KvService {
             || self.machine.owes_memory_of_replies()
     }
 
+    /// Whether even commands and replies of a few KiB must take turns: a long one would not fit any more.
+    pub fn is_nearly_out_of_memory(&self) -> bool {
+        self.buffered_bytes + limits::KV_COMMAND_MAX_BYTES > self.buffers_max()
+    }
+
+    /// The number of clients that were disconnected because memory was short.
+    pub fn evicted(&self) -> u64 {
+        self.counters.evicted
+    }
+
     /// Whether less than `spare` bytes are left.
     fn is_out_of_memory(&self, spare: usize) -> bool {
         let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
@@ -152,7 +165,10 @@ impl KvService {
     /// Whether [`submit`](Self::submit) would accept the client's next command now.
     pub fn wants_input(&self, client: ClientId) -> bool {
         self.clients.get(&client).is_some_and(|client| {
-            client.wants_input() && (client.replies.is_empty() || !self.is_short_of_memory())
+            client.wants_input()
+                && (client.replies.is_empty() || !self.is_short_of_memory())
+                && !(self.publishers.must_wait() && client.is_publishing())
+                && !(self.calls >= PIPELINED_CALLS_MAX && client.is_calling())
         })
     }
 
@@ -228,11 +244,11 @@ impl KvService {
     /// finished, or internal, it is removed without one.
     fn disconnect(&mut self, client: ClientId) {
         let Some(known) = self.clients.get_mut(&client) else { return };
+        self.counters.evicted += u64::from(known.phase != Phase::Finished);
         if known.phase == Phase::Finished || known.origin == Origin::Internal {
             self.outputs.push_back(Output::Abort { client });
             return self.forget(client);
         }
-        self.counters.evicted += 1;
         self.buffered_bytes -= known.buffered_bytes();
         let (origin, slots, first) =
             (known.origin, core::mem::take(&mut known.slots), known.first_slot);

@@ -4,12 +4,13 @@
 //! [`Coordinator`] is responsible for both. This module manages the clients, their pipelines and their
 //! memory. Replies are sent in the order of the commands, even if they become available in another order.
 //!
-//! **Without a majority**, a client gets an error within [`base::limits::KV_ANSWER_WITHIN_MS`]. For a write,
-//! the error says whether it may still be executed.
+//! **Under load**, commands wait, and so do their connections. They only fail without progress (see
+//! [`Patience`]). For a write, the error says whether it may still be executed.
 //!
 //! **Other state machines** of the node share the log and the sessions: see [`KvService::proposals`].
 
 mod access;
+mod admitting;
 mod client;
 mod client_queue;
 mod commands;
@@ -38,7 +39,7 @@ use core::net::SocketAddr;
 
 use base::{IdMap, Instant, LogIndex, NodeId};
 use bytes::Bytes;
-pub use sessions::{Config, Proposal, ProposalError, WriteError};
+pub use sessions::{Config, Patience, Proposal, ProposalError, Work, WriteError};
 use sessions::{Coordinator, Proposals};
 
 use crate::KvMachine;
@@ -52,6 +53,7 @@ pub use memory::ClientMemory;
 use memory::Memory;
 use observer::Observation;
 pub use observer::{Observer, Token};
+pub use pubsub::MISSED_MESSAGES;
 use replicate::Stream;
 pub use status::{Counters, Status};
 
@@ -91,7 +93,8 @@ pub enum Output {
         bytes: Vec<u8>,
     },
     /// Send this message to the services of all other nodes, which handle it with
-    /// [`KvService::handle_forward`]. It may be lost.
+    /// [`KvService::handle_forward`]. While it has to wait, call [`KvService::set_backed_up`]. A node that
+    /// misses it must be sent [`MISSED_MESSAGES`].
     Broadcast {
         /// The message.
         bytes: Bytes,
@@ -182,9 +185,10 @@ pub struct KvService {
     listed: VecDeque<ClientId>,
     /// Whether they wait for the next timeout, because reading collections has taken long.
     is_paused: bool,
-    /// Clients whose next write waits for room. Invariant: each client is contained at most once, and its
-    /// `is_starved` is set. Some may be gone or no longer waiting.
-    starved: VecDeque<ClientId>,
+    line: admitting::Line,
+    publishers: pubsub::Publishers,
+    /// The commands that other services have not answered yet.
+    calls: usize,
     /// Whether a pending write may have a read of its client before it.
     has_reads_before_writes: bool,
     /// Deadlines of all pending commands except started writes, in nanoseconds.
@@ -240,7 +244,9 @@ impl KvService {
             connections: 0,
             listed: VecDeque::new(),
             is_paused: false,
-            starved: VecDeque::new(),
+            line: admitting::Line::default(),
+            publishers: pubsub::Publishers::default(),
+            calls: 0,
             has_reads_before_writes: false,
             deadlines: Index::new(),
             waiting: Index::new(),
@@ -348,7 +354,6 @@ impl KvService {
     /// returns. Additional calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.is_paused = false;
-        self.coordinator.handle_timeout(now);
         if self.listeners_deadline().is_some_and(|at| at <= now) {
             self.end_listeners();
         }
@@ -374,11 +379,25 @@ impl KvService {
 
     /// The next action for the caller. Call it until it returns `None`, after every other call.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front().or_else(|| {
+        let Some(output) = self.outputs.pop_front() else {
             // The round starts as late as possible, so that it covers all reads of one burst of input.
             let context = self.coordinator.begin_read_round(self.now)?;
-            Some(Output::ReadIndex { context })
-        })
+            return Some(Output::ReadIndex { context });
+        };
+        if let Output::Broadcast { bytes } = &output {
+            self.note_broadcast(bytes);
+        }
+        Some(output)
+    }
+
+    /// What the deadlines of this node's requests follow.
+    pub fn patience(&self) -> &Patience {
+        self.coordinator.patience()
+    }
+
+    /// The same, to tell it of the distance and of progress, and to ask it about other deadlines.
+    pub fn patience_mut(&mut self) -> &mut Patience {
+        self.coordinator.patience_mut()
     }
 
     /// Whether an action other than a read-index round waits for [`poll_output`](Self::poll_output).
@@ -439,6 +458,7 @@ impl KvService {
             !self.machine.is_restoring(),
             self.now,
         );
+        self.admit_writes();
         self.serve_clients();
         self.drain_coordinator();
         self.propose_tick();

@@ -1,5 +1,8 @@
 //! Publish and subscribe. A message reaches the subscribers of all nodes: the node that gets it sends it to
 //! the others. As in Redis, messages are not stored, and a subscriber that is disconnected misses them.
+//!
+//! Publishers wait while their messages do. A node that misses messages all the same, because it was out of
+//! reach, is told so, and disconnects its subscribers.
 
 use alloc::vec::Vec;
 
@@ -10,7 +13,7 @@ use bytes::Bytes;
 use keyspace::position_of;
 
 use super::client::Client;
-use super::gaps::UNMATCHED;
+use super::gaps::{MISSED, UNMATCHED};
 use super::index::Cursor;
 use super::subscriptions::PATTERNS;
 use super::{ClientId, KvService, Output};
@@ -20,6 +23,37 @@ use crate::resp::{Protocol, Reply};
 
 /// The first byte of a message between nodes. Those of `sessions` begin with other numbers.
 const PUBLISH: u8 = 64;
+/// Tells the service of another node that some [`Output::Broadcast`] has not reached it.
+pub const MISSED_MESSAGES: &[u8] = &[65];
+/// Publishers wait while messages of this size are among the outputs. Each counts this much more.
+const UNSENT_MAX_BYTES: usize = 32 * 1024;
+const MESSAGE_OVERHEAD_BYTES: usize = 128;
+
+/// Slows publishers down to the pace of the other nodes.
+#[derive(Debug, Default)]
+pub(super) struct Publishers {
+    unsent_bytes: usize,
+    is_backed_up: bool,
+    /// The clients that wait, each at most once.
+    waiting: Vec<ClientId>,
+}
+
+impl Publishers {
+    #[inline]
+    pub(super) fn must_wait(&self) -> bool {
+        self.is_backed_up || self.unsent_bytes >= UNSENT_MAX_BYTES
+    }
+
+    /// Whether the first command of this client has to wait. If so, the client is served again later.
+    #[inline]
+    pub(super) fn hold_back(&mut self, id: ClientId, client: &Client) -> bool {
+        let waits = self.must_wait() && client.is_publishing();
+        if waits && !self.waiting.contains(&id) {
+            self.waiting.push(id);
+        }
+        waits
+    }
+}
 
 impl Client {
     /// Whether the client can only change its subscriptions. In the old protocol, a subscriber could not tell
@@ -44,17 +78,39 @@ pub(super) fn only_subscriptions(name: &[u8]) -> Reply {
 }
 
 impl KvService {
+    /// Sets whether an [`Output::Broadcast`] waits for room in the links. Meanwhile nothing is published.
+    pub fn set_backed_up(&mut self, is_backed_up: bool) {
+        self.publishers.is_backed_up = is_backed_up;
+        if !self.publishers.must_wait() {
+            core::mem::take(&mut self.publishers.waiting)
+                .into_iter()
+                .for_each(|client| self.list(client));
+        }
+    }
+
+    /// The caller has taken this message.
+    #[inline(never)]
+    pub(super) fn note_broadcast(&mut self, bytes: &[u8]) {
+        self.publishers.unsent_bytes -= bytes.len() + MESSAGE_OVERHEAD_BYTES;
+        self.set_backed_up(self.publishers.is_backed_up);
+    }
+
     /// `PUBLISH`. Returns the number of subscribers on this node.
     pub(super) fn publish(&mut self, id: ClientId, Message { channel, text }: &Message) -> Reply {
         let mut bytes = Vec::with_capacity(17 + channel.len() + text.len());
         Writer::new(&mut bytes).u8(PUBLISH).length_prefixed(channel).length_prefixed(text);
         self.grant_of(id).iter().for_each(|grant| grant.write(&mut Writer::new(&mut bytes)));
+        self.publishers.unsent_bytes += bytes.len() + MESSAGE_OVERHEAD_BYTES;
         self.outputs.push_back(Output::Broadcast { bytes: bytes.into() });
         Reply::count(self.deliver(channel, text))
     }
 
-    /// Handles a message from another node, if it is a published one.
+    /// Handles a message from another node, if it is about published messages.
     pub(super) fn take_published(&mut self, message: &Bytes) -> Result<bool, DecodeError> {
+        if message == MISSED_MESSAGES {
+            self.end_subscribers(Cursor::all(), &MISSED);
+            return Ok(true);
+        }
         let mut reader = Reader::new(message);
         if reader.u8()? != PUBLISH {
             return Ok(false);

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use sessions::{Clock, Message, Proposals, StateMachine};
 
 use super::client_queue::{NOT_EXECUTED, UNKNOWN_OUTCOME};
-use super::gaps::CUT_OFF_AFTER;
 use super::index::Cursor;
 use super::{ClientId, KvService, Output, Proposal, ProposalError, WriteError};
 use crate::command::Write;
@@ -70,7 +69,8 @@ impl KvService {
     /// Reports the current leader and term, as known by this node. Call this after every change.
     pub fn handle_leader(&mut self, leader: Option<NodeId>, term: Term, now: Instant) {
         self.coordinator.handle_leader(leader, term, now);
-        self.cut_off_at = leader.is_none().then(|| self.cut_off_at.unwrap_or(now + CUT_OFF_AFTER));
+        self.cut_off_at =
+            leader.is_none().then(|| self.cut_off_at.unwrap_or(now + self.patience().timeout()));
         self.settle_down(now);
     }
 
@@ -270,7 +270,7 @@ impl KvService {
             Outcome::Executed(answer) => self.answer_write(id, answer),
             Outcome::Repeated(reply) => self.answer_write(id, reply.into()),
             Outcome::Forgotten => {
-                if let Some(ticket) = self.coordinator.handle_settled(id) {
+                if let Some(ticket) = self.coordinator.handle_settled(id, self.now) {
                     self.conclude(ticket, Err(WriteError::ReplyLost));
                 }
             }
@@ -283,7 +283,7 @@ impl KvService {
 
     /// Answers a write that was executed. If nothing on this node waits for the answer, it is released.
     fn answer_write(&mut self, id: RequestId, answer: Answer) {
-        let Some(ticket) = self.coordinator.handle_settled(id) else {
+        let Some(ticket) = self.coordinator.handle_settled(id, self.now) else {
             return self.machine.release(answer);
         };
         match Requester::from(ticket) {
@@ -295,10 +295,9 @@ impl KvService {
                 self.proposals.complete(ticket, Ok(reply));
             }
         }
-        self.feed_starved();
     }
 
-    /// Reports the result of a write that the coordinator has completed. Another write may start then.
+    /// Reports the result of a write that the coordinator has completed.
     fn conclude(&mut self, ticket: Ticket, result: Result<Reply, WriteError>) {
         match Requester::from(ticket) {
             Requester::Client(client, number) => {
@@ -313,7 +312,6 @@ impl KvService {
             }
             Requester::Named(ticket) => self.proposals.complete(ticket, result),
         }
-        self.feed_starved();
     }
 
     /// Applies the committed entry at `index`, which contains new settings of the cluster.

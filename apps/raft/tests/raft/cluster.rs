@@ -62,6 +62,8 @@ pub struct Cluster {
     pub blocked: BTreeSet<(NodeId, NodeId)>,
     /// Members whose disks never finish a write.
     pub hung: BTreeSet<NodeId>,
+    /// Members that never finish applying entries.
+    pub replaying: BTreeSet<NodeId>,
     /// Probability per mille that a write damages a snapshot chunk.
     pub corruption: u64,
     /// Additional delay of messages from and to these members.
@@ -98,6 +100,7 @@ impl Cluster {
             write_max: Duration::from_millis(2),
             blocked: BTreeSet::new(),
             hung: BTreeSet::new(),
+            replaying: BTreeSet::new(),
             corruption: 0,
             slow: BTreeMap::new(),
             asked: BTreeMap::new(),
@@ -319,7 +322,9 @@ impl Cluster {
             member.applied.push(entry);
         }
         let last = self.members[&id].applied.last().unwrap().index;
-        self.raft(id).handle_applied(last);
+        if !self.replaying.contains(&id) {
+            self.raft(id).handle_applied(last);
+        }
     }
 
     fn check(&mut self, id: NodeId) {

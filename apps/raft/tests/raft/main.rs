@@ -8,6 +8,7 @@ mod discard_damaged;
 mod disk;
 mod flow;
 mod leadership;
+mod load;
 mod members;
 mod named;
 mod reads;

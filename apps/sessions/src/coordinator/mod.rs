@@ -8,8 +8,8 @@
 //! **Reads.** A read may be executed on this node's state, once that includes everything that was committed
 //! when the read arrived.
 //!
-//! **Without a majority**, a write is abandoned at its deadline, and its client is told whether it may still
-//! be executed.
+//! **Without progress**, a write is abandoned at its deadline, and its client is told whether it may still be
+//! executed.
 //!
 //! The caller must drain [`Coordinator::poll_output`] after every other call, and enforces the deadlines of
 //! reads.
@@ -27,6 +27,7 @@ use crate::clock::Clock;
 use crate::draft::Draft;
 use crate::entry::{PREFIX_BYTES, RequestId, StateMachine};
 use crate::message::Message;
+use crate::patience::{Patience, Work};
 use crate::reads::Reads;
 use crate::relay::Relay;
 use crate::reply::Reply;
@@ -141,6 +142,9 @@ pub struct Coordinator<S> {
     clock: Clock,
     writes: Writes<S>,
     reads: Reads<S>,
+    patience: Patience,
+    /// The sequence number of the last write whose entry was applied, and when that was.
+    last_applied: (u64, Instant),
     relay: Relay,
     /// Forwarded writes that wait until this leader knows the time.
     held: Vec<Message>,
@@ -164,6 +168,8 @@ impl<S: Copy + Ord> Coordinator<S> {
             clock: Clock::new(wall_ms, now),
             writes: Writes::new(),
             reads: Reads::new(config.epoch),
+            patience: Patience::default(),
+            last_applied: (0, Instant::ORIGIN),
             relay: Relay::default(),
             held: Vec::new(),
             held_bytes: 0,
@@ -197,15 +203,27 @@ impl<S: Copy + Ord> Coordinator<S> {
             self.clock.handle_leader(self.is_leader());
             self.writes.resend_all(now);
             self.reads.restart(now);
+            self.patience.forget_failures();
         }
     }
 
-    /// Whether there is room for a write whose command has this many bytes.
-    pub fn has_room(&self, bytes: usize) -> bool {
-        self.writes.has_room(bytes)
+    /// What the deadlines of this node's requests follow.
+    pub fn patience(&self) -> &Patience {
+        &self.patience
     }
 
-    /// Submits a write, which is abandoned at `deadline`. Returns its sequence number.
+    /// The same, for callers that have deadlines of their own.
+    pub fn patience_mut(&mut self) -> &mut Patience {
+        &mut self.patience
+    }
+
+    /// Whether this write may start. Costly ones are admitted at the rate at which they are committed.
+    pub fn has_room(&self, draft: &Draft) -> bool {
+        self.writes.has_room(draft)
+    }
+
+    /// Submits a write, which is abandoned at `deadline` unless others make progress. Returns its sequence
+    /// number.
     ///
     /// # Panics
     /// If there is no [room](Self::has_room) for it.
@@ -217,7 +235,7 @@ impl<S: Copy + Ord> Coordinator<S> {
         deadline: Instant,
         now: Instant,
     ) -> u64 {
-        self.writes.start(ticket, machine, draft, deadline, now)
+        self.writes.start(ticket, machine, draft, (deadline, self.patience.round_trip()), now)
     }
 
     /// Submits a read. [`take_answerable`](Self::take_answerable) returns it when it may be executed.
@@ -241,8 +259,14 @@ impl<S: Copy + Ord> Coordinator<S> {
     }
 
     /// The next reads that may be executed when everything up to `applied` is applied.
-    pub fn take_answerable(&mut self, applied: LogIndex) -> Option<BTreeSet<Ticket<S>>> {
-        self.reads.take_answerable(applied)
+    pub fn take_answerable(
+        &mut self,
+        applied: LogIndex,
+        now: Instant,
+    ) -> Option<BTreeSet<Ticket<S>>> {
+        let tickets = self.reads.take_answerable(applied)?;
+        self.patience.note_progress(Work::Read, now);
+        Some(tickets)
     }
 
     /// Starts a read-index round, if there are reads for it and there is a leader. Returns its context. The
@@ -252,18 +276,12 @@ impl<S: Copy + Ord> Coordinator<S> {
     /// possible.
     pub fn begin_read_round(&mut self, now: Instant) -> Option<u64> {
         self.leader?;
-        let context = self.reads.begin(now)?;
+        let context = self.reads.begin(self.patience.round_trip(), now)?;
         self.counters.read_rounds += 1;
         Some(context)
     }
 
-    /// Handles a timeout. Call this at the time that [`poll_timeout`](Self::poll_timeout) returns. Other
-    /// calls do no harm.
-    pub fn handle_timeout(&mut self, now: Instant) {
-        self.reads.handle_timeout(now);
-    }
-
-    /// When to call [`handle_timeout`](Self::handle_timeout) and drain the outputs.
+    /// When to drain the outputs, and to call [`begin_read_round`](Self::begin_read_round).
     pub fn poll_timeout(&self) -> Option<Instant> {
         let reads = self.leader.and_then(|_| self.reads.poll_timeout());
         Instant::earliest([reads, self.writes.poll_timeout()])
@@ -356,7 +374,7 @@ impl<S: Copy + Ord> Coordinator<S> {
 
     /// Ends a write and reports its result to the caller.
     fn finish(&mut self, sequence: u64, result: Result<Reply, WriteError>) {
-        if let Some(ticket) = self.writes.settle(sequence) {
+        if let Some(ticket) = self.writes.settle(sequence, None) {
             self.outputs.push_back(Output::Done { ticket, result });
         }
     }

@@ -7,6 +7,7 @@ use super::{Coordinator, Output, Proposal, REFUSED_RETRY_AFTER, RETRY_AFTER, Tic
 use crate::clock::Clock;
 use crate::entry::{Entry, Order, PREFIX_BYTES, RequestId, Stamp, StateMachine};
 use crate::message::{Message, ProposalError};
+use crate::patience::{OVERTAKEN_MAX, Work};
 use crate::table::Sessions;
 use crate::writes::Stage;
 
@@ -24,12 +25,17 @@ impl<S: Copy + Ord> Coordinator<S> {
         if pending.deadline > now {
             return self.send(sequence, now);
         }
+        let error =
+            if pending.unresolved == 0 { WriteError::NotExecuted } else { WriteError::Unknown };
+        let is_in_own_log = pending.stage == Stage::Sent && self.is_leader();
+        if now < pending.started + OVERTAKEN_MAX
+            && let Some(deadline) = self.patience.extend(Work::Write, now)
+        {
+            self.writes.extend(sequence, deadline, if is_in_own_log { deadline } else { now });
+            return None;
+        }
         self.counters.timed_out += 1;
-        let error = match pending.unresolved {
-            0 => WriteError::NotExecuted,
-            _ => WriteError::Unknown,
-        };
-        let ticket = self.writes.settle(sequence)?;
+        let ticket = self.writes.settle(sequence, None)?;
         Some(Output::Done { ticket, result: Err(error) })
     }
 
@@ -38,6 +44,15 @@ impl<S: Copy + Ord> Coordinator<S> {
     fn send(&mut self, sequence: u64, now: Instant) -> Option<Output<S>> {
         let pending = self.writes.get(sequence).expect("the caller names a write under way");
         let (machine, deadline) = (pending.machine, pending.deadline);
+        // While earlier writes are being applied, this one is probably queued behind them, and not lost.
+        let (applied, applied_at) = self.last_applied;
+        if pending.stage == Stage::Sent
+            && applied < sequence
+            && now < applied_at + self.retry_after()
+        {
+            self.writes.extend(sequence, deadline, applied_at + self.retry_after());
+            return None;
+        }
         let is_ready = |leader: &NodeId| *leader != self.config.id || self.clock.is_open();
         let Some(leader) = self.leader.filter(is_ready) else {
             self.writes.postpone(sequence, deadline);
@@ -68,7 +83,9 @@ impl<S: Copy + Ord> Coordinator<S> {
     /// were sent too early would queue behind them all.
     fn retry_after(&self) -> Duration {
         let transfer_ms = self.writes.bytes() as u64 / limits::KV_RETRY_BYTES_PER_MS;
-        RETRY_AFTER + Duration::from_millis(transfer_ms.min(limits::KV_RETRY_EXTRA_MAX_MS))
+        let transfer = Duration::from_millis(transfer_ms.min(limits::KV_RETRY_EXTRA_MAX_MS));
+        // It takes two round trips, and may wait a third for a window.
+        RETRY_AFTER + transfer + self.patience.round_trip().times(3)
     }
 
     /// Handles the failure of an [`Output::Propose`], which was certainly not added to the log.
@@ -109,8 +126,14 @@ impl<S: Copy + Ord> Coordinator<S> {
 
     /// Handles a committed request that was applied on this node, and is therefore settled. Returns its
     /// ticket if it is a pending write of this node.
-    pub fn handle_settled(&mut self, id: RequestId) -> Option<Ticket<S>> {
-        if self.is_own(id) { self.writes.settle(id.sequence) } else { None }
+    pub fn handle_settled(&mut self, id: RequestId, now: Instant) -> Option<Ticket<S>> {
+        if !self.is_own(id) {
+            return None;
+        }
+        let ticket = self.writes.settle(id.sequence, Some((self.patience.round_trip(), now)))?;
+        self.patience.note_progress(Work::Write, now);
+        self.last_applied = (id.sequence, now);
+        Some(ticket)
     }
 
     /// The ticket of a request, if it is a pending write of this node.

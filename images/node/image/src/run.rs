@@ -22,13 +22,13 @@ use crate::moment::Moment;
 use crate::overseer::Overseer;
 use crate::terminal::Terminal;
 
-/// Maximum number of frames received from a NIC per iteration.
-const BURST: usize = 32;
-/// The same for frames of other nodes. It is never reduced: on a busy host every iteration is long, and a
-/// leader that reads fewer answers per iteration than it sends heartbeats falls further and further behind.
+/// Maximum number of frames received from a NIC per iteration. It does not depend on how long iterations
+/// take: on a busy host all are long, and only large batches make up for that.
+const BURST: usize = 64;
+/// The same for frames of other nodes. A leader that reads fewer answers per iteration than it sends
+/// heartbeats falls further and further behind.
 const PEER_FRAMES_MAX: usize = 4 * CLUSTER_NODES_MAX;
-/// An iteration that takes longer than this is cut short, and fewer frames are received in the next one. So
-/// long replies and expensive commands do not delay heartbeats.
+/// An iteration that takes longer than this is cut short, so that heartbeats get their turn.
 const ITERATION_MAX: Duration = Duration::from_millis(10);
 /// The time is checked after this many outputs.
 const OUTPUTS_PER_CHECK: usize = 32;
@@ -66,7 +66,7 @@ pub fn run<T: Transport>(
     let mut check_at = clock.now() + CHECK_EVERY;
     let mut wall_at = clock.now();
     let mut changes = interrupts::changes();
-    let (mut turns, mut burst) = (0_u32, BURST);
+    let mut turns = 0_u32;
     let mut due = Some(clock.now());
     loop {
         turns = turns.saturating_add(1);
@@ -76,7 +76,7 @@ pub fn run<T: Transport>(
             wall_at = now + Node::WALL_CLOCK_EVERY;
         }
         moment.now = now;
-        let received = take_input(&mut node, devices, &mut terminal, burst, &mut moment);
+        let received = take_input(&mut node, devices, &mut terminal, &mut moment);
         if let Some(stop) = moment.failure() {
             return stop;
         }
@@ -93,10 +93,6 @@ pub fn run<T: Transport>(
         let sent = give_output(&node, devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
-        // Handshakes have a limit of their own. With fewer frames they would take as long, and those of
-        // other nodes would wait in the ring behind the clients'.
-        let has_taken_too_much = took > ITERATION_MAX && !node.has_shaken_hands_since(began);
-        burst = if has_taken_too_much { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_iteration((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(devices) {
             check_at = now + CHECK_EVERY;
@@ -124,7 +120,7 @@ pub fn run<T: Transport>(
         }
         due = node.poll_deadline(now);
         if node.wants_slice() {
-            // It is no part of the iteration, so a program can neither delay output nor shrink the burst.
+            // It is no part of the iteration, so a program cannot delay output.
             let elapsed = || clock.now().since(began + took);
             node.run_slice(&elapsed, &|| has_input(devices), took, due, now);
             node.handle_iteration(0, elapsed());
@@ -163,16 +159,15 @@ fn rest<T: Transport>(devices: &mut Devices<T>, idle: &mut Idle, deadline: Optio
     disarm(devices);
 }
 
-/// Processes new input, with about `burst` frames of clients from each NIC. Returns the number of frames.
+/// Processes new input, with about [`BURST`] frames of clients from each NIC. Returns the number of frames.
 fn take_input<T: Transport>(
     node: &mut Node,
     devices: &mut Devices<T>,
     terminal: &mut Terminal,
-    burst: usize,
     moment: &mut Moment,
 ) -> usize {
     let mut receive = |node: &mut Node, name, nic: &mut VirtioNet<T>| {
-        nic.receive_burst(burst, |frame| {
+        nic.receive_burst(BURST, |frame| {
             let now = moment.of_input(node);
             node.handle_frame(name, frame, now);
         })
@@ -182,7 +177,7 @@ fn take_input<T: Transport>(
         let received = receive(node, Nic::Cluster, &mut devices.cluster);
         frames += received;
         let of_peers = node.frames_from_peers().saturating_sub(before) as usize;
-        if received < burst || frames >= of_peers + burst || of_peers >= PEER_FRAMES_MAX {
+        if received < BURST || frames >= of_peers + BURST || of_peers >= PEER_FRAMES_MAX {
             break;
         }
     }

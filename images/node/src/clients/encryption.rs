@@ -96,11 +96,6 @@ impl Encryption {
 }
 
 impl Clients {
-    /// The last turn in which a handshake had a step to run.
-    pub(crate) fn last_handshake(&self) -> Instant {
-        self.encryption.turn.0
-    }
-
     /// The certificates or the authority may have changed.
     pub(crate) fn set_security(&mut self, state: &Arc<State>) {
         self.encryption.issuer.iter_mut().for_each(|issuer| issuer.set_state(state));

@@ -174,8 +174,19 @@ impl Node {
         if let Some(first) = first.filter(|_| left < APPLIED_AT_ONCE_MAX) {
             self.probe.get().applied(first, APPLIED_AT_ONCE_MAX - left);
             self.resume_time(now);
+            self.note_backlog(now);
         }
         self.check_memory();
+    }
+
+    /// If more is committed than was just applied, requests wait for work, and not in vain.
+    fn note_backlog(&mut self, now: Instant) {
+        let Some((kv, member)) = self.state.serving_mut().zip(self.replica.member()) else {
+            return;
+        };
+        if kv.applied() < member.raft.commit_index() && self.monitor.is_connected() {
+            kv.patience_mut().note_backlog(now);
+        }
     }
 
     /// Stops the node if its memory can never suffice.

@@ -56,7 +56,7 @@ impl Node {
                     self.refuse_proposal(ProposeError::Busy, Proposal::Request(id), now);
                 }
             }
-            StoreOutput::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
+            StoreOutput::Broadcast { bytes } => self.publish(bytes, now),
             StoreOutput::ReadIndex { context } => {
                 if let (Err(_), Some(kv)) =
                     (self.replica.read_index(context, now), self.state.serving_mut())
@@ -164,6 +164,10 @@ impl Node {
             }
             LogOutput::ServiceMessage { to, from, content } => {
                 self.services.notify(to, Event::Message(from, content), now);
+            }
+            LogOutput::RoundTrip(round_trip) => {
+                self.tell_store_round_trip(now);
+                self.services.broadcast(&|| Event::RoundTrip(round_trip), now);
             }
             LogOutput::Unreachable(peer) => {
                 self.services.broadcast(&|| Event::Unreachable(peer), now)

@@ -8,12 +8,23 @@ use crate::health::{Facts, Health};
 use crate::view::HealthSource;
 
 impl Node {
+    pub(super) fn tell_store_round_trip(&mut self, now: Instant) {
+        if let Some((kv, member)) = self.state.serving_mut().zip(self.replica.member()) {
+            kv.patience_mut().set_round_trip(member.raft.round_trip(), now);
+        }
+    }
+
     /// Lets the monitor observe the node. Returns whether that has caused an output.
     pub(super) fn watch_health(&mut self, now: Instant) -> bool {
         let Some(raft) = self.replica.member().map(|member| &member.raft) else { return false };
         let is_alone = raft.configuration().voters.len() == 1;
-        let probes = self.monitor.is_due(raft.leader(), is_alone, now)
-            && self.health_facts(now).is_some_and(|facts| self.monitor.observe(facts, now));
+        if !self.monitor.is_due(raft.leader(), is_alone, now) {
+            return false;
+        }
+        let probes = self.health_facts(now).is_some_and(|facts| self.monitor.observe(facts, now));
+        self.review_warnings(now);
+        // The store may have been loading when it changed.
+        self.tell_store_round_trip(now);
         if probes {
             self.replica.probe_leader();
         }

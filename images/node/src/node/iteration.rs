@@ -57,7 +57,7 @@ impl Node {
     /// machine that was asleep has cold caches, so each part that is merely asked costs time. Parts that only
     /// watch the replica get their turn with the timekeeper's, ten times a second.
     fn work_in_replica(&mut self, now: Instant) -> bool {
-        if self.is_timekeeper_due(now) {
+        if self.is_timekeeper_due(now) || self.publishing.is_backed_up() {
             return false;
         }
         while let Some(output) = self.replica.poll_output(now) {
@@ -86,6 +86,7 @@ impl Node {
         self.advance_snapshot(now);
         self.advance_state(now);
         self.hand_over_if_leaving(now);
+        self.advance_publishing(now);
         let mut budget = Budget::default();
         loop {
             while let Some(output) = self.state.poll_output() {

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use core::any::Any;
 
 use base::Instant;
+use kv::service::Work;
 use replica::ReplicatedLog;
 use service::{
     Call, CollectMetrics, Definition, Delivery, Effect, ErrorCode, Event, Outcome, Owner, Request,
@@ -14,6 +15,7 @@ use trace::SpanHandle;
 use wire::Lane;
 
 use super::console::Terminal;
+use super::waiting::{GRACE, Pending};
 use super::{Node, Requester};
 use crate::output::Output;
 use crate::services::{self, Admitted, Services, cluster, keys};
@@ -23,6 +25,17 @@ const NO_ANSWER: Response = Response::error(
     ErrorCode::Unknown,
     "no answer in time: a command that writes may or may not have been executed",
 );
+
+/// What a request waits for, if that can be slow because the cluster is busy.
+fn work_of(Pending { service, executor, is_change, held, .. }: &Pending) -> Option<Work> {
+    match (*is_change, executor) {
+        (true, _) if service.signs => Some(Work::Other),
+        (true, Some(_)) if held.is_none() => Some(Work::Write),
+        (_, Some(_)) => Some(Work::Read),
+        (true, None) if service.machine.is_some() => Some(Work::Write),
+        (_, None) => None,
+    }
+}
 
 impl Node {
     /// Passes a request to a service; the response goes to `requester`.
@@ -117,6 +130,9 @@ impl Node {
             Effect::Exhausted(resource, text) => {
                 self.shortages.report(service.name, resource, text, &mut self.log, now)
             }
+            Effect::Warn(resource, text) => {
+                self.shortages.begin(service.name, resource, text, &mut self.log, now)
+            }
             Effect::Log(level, text) => {
                 log::log!(logger: self.log.at(now), target: service.name, level, "{text}")
             }
@@ -162,11 +178,24 @@ impl Node {
         self.waiting.defer(id);
     }
 
-    /// Ends the requests that have timed out.
+    /// Ends the requests that have waited in vain.
     pub(super) fn expire_requests(&mut self, now: Instant) {
         while let Some(id) = self.waiting.expired(now) {
-            self.cancel(id, now);
+            match self.next_deadline(id, now) {
+                Some(deadline) => self.waiting.extend(id, deadline),
+                None => self.cancel(id, now),
+            }
         }
+    }
+
+    /// A later deadline for a request: because of the distance, or because others like it make progress.
+    #[cold]
+    fn next_deadline(&mut self, id: RequestId, now: Instant) -> Option<Instant> {
+        let (pending, patience) =
+            (self.waiting.get_mut(id)?, self.state.serving_mut()?.patience_mut());
+        let own = Some(pending.began + patience.timeout() + GRACE).filter(|at| *at > now);
+        let work = work_of(pending).filter(|_| now < pending.began + sessions::OVERTAKEN_MAX);
+        own.or_else(|| Some(patience.extend(work?, now)? + GRACE))
     }
 
     /// Ends a request without a response of its service.
@@ -188,6 +217,12 @@ impl Node {
             self.stop_executing(client, now);
         }
         self.has_moved = true;
+        if work_of(&pending) == Some(Work::Other)
+            && !matches!(response, Response::Error(_))
+            && let Some(kv) = self.state.serving_mut()
+        {
+            kv.patience_mut().note_progress(Work::Other, now);
+        }
         let response = match response {
             Response::Traced(subject, response) => {
                 self.probe.get().describe(pending.span, subject);

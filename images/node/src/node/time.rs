@@ -42,11 +42,6 @@ impl Node {
         }
     }
 
-    /// Whether the node has worked on a handshake of TLS at this time or later.
-    pub fn has_shaken_hands_since(&self, start: Instant) -> bool {
-        self.clients.last_handshake() >= start
-    }
-
     /// The machine has stood still, so it may be one of several that go on from the same snapshot.
     #[cold]
     fn reseed(&mut self, now: Instant) {

@@ -13,8 +13,10 @@ use crate::clients::ConnectionKey;
 use crate::commands::CommandId;
 use crate::web::ReportId;
 
-/// Maximum response time. The log gives up a little earlier, because it can say more about the outcome.
-const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS + 100);
+/// The log gives up this much earlier than the node, because it can say more about the outcome.
+pub(super) const GRACE: Duration = Duration::from_millis(100);
+const ANSWER_WITHIN: Duration =
+    Duration::from_millis(limits::KV_ANSWER_WITHIN_MS + GRACE.as_millis());
 
 /// The client of a request.
 #[derive(Debug)]
@@ -43,7 +45,7 @@ pub(super) struct Pending {
     pub(super) is_change: bool,
     /// The request, while it waits for this node to catch up.
     pub(super) held: Option<Request>,
-    deadline: Instant,
+    pub(super) began: Instant,
 }
 
 /// Pending requests.
@@ -54,8 +56,10 @@ pub(super) struct Waiting {
     queue: VecDeque<Option<Pending>>,
     /// The number of the first one.
     first: u64,
-    /// Those without a timeout: at most one for each connection.
+    /// Those with another timeout, or with none. The second kind has at most one for each connection.
     deferred: BTreeMap<RequestId, Pending>,
+    /// The deadlines of the first kind, in ascending order. Some are of requests that have ended.
+    extended: VecDeque<(Instant, RequestId)>,
 }
 
 impl Waiting {
@@ -75,7 +79,7 @@ impl Waiting {
             caller: Caller::SYSTEM,
             is_change: false,
             held: None,
-            deadline: now + ANSWER_WITHIN,
+            began: now,
         }));
         id
     }
@@ -108,16 +112,31 @@ impl Waiting {
         if let Some(pending) = self.remove(id) {
             self.deferred.insert(id, pending);
         }
+        self.extended.retain(|(_, other)| *other != id);
+    }
+
+    /// Gives a request that has just expired a later deadline.
+    pub(super) fn extend(&mut self, id: RequestId, deadline: Instant) {
+        if let Some(pending) = self.remove(id) {
+            self.deferred.insert(id, pending);
+            self.extended
+                .insert(self.extended.partition_point(|(at, _)| *at <= deadline), (deadline, id));
+        }
+    }
+
+    fn first_deadline(&self) -> Option<Instant> {
+        self.queue.front()?.as_ref().map(|pending| pending.began + ANSWER_WITHIN)
     }
 
     /// When the next request times out.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.queue.front()?.as_ref().map(|pending| pending.deadline)
+        Instant::earliest([self.first_deadline(), self.extended.front().map(|(at, _)| *at)])
     }
 
-    /// The oldest request, if it has timed out.
-    pub(super) fn expired(&self, now: Instant) -> Option<RequestId> {
-        (self.poll_timeout()? <= now).then_some(RequestId(self.first))
+    /// A request whose deadline has passed. The caller must remove or extend it, if it is still there.
+    pub(super) fn expired(&mut self, now: Instant) -> Option<RequestId> {
+        let extended = self.extended.pop_front_if(|(at, _)| *at <= now).map(|(_, id)| id);
+        extended.or_else(|| (self.first_deadline()? <= now).then_some(RequestId(self.first)))
     }
 }
 

@@ -9,7 +9,7 @@ use raft::{Change, ChangeError, RaftNode, RollCall};
 use super::ledger_group::LedgerGroup;
 use super::message::{Delay, Reason, Request, Terms, Verdict, Wish};
 
-/// How long members have to answer.
+/// How long members have to answer, beyond their round trip.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(limits::ELECTION_TIMEOUT_MAX_MS);
 /// The number of requests that may wait, one for each asker.
 pub(super) const WAITING_MAX: usize = limits::CLUSTER_NODES_MAX;
@@ -62,7 +62,12 @@ impl Decisions {
             return Some(Verdict::NotYet(Delay::LeaderBusy));
         };
         self.has_acted = true;
-        self.waiting.push(Waiting { from, request, call, until: now + ANSWER_WITHIN });
+        self.waiting.push(Waiting {
+            from,
+            request,
+            call,
+            until: now + ANSWER_WITHIN + raft.round_trip(),
+        });
         None
     }
 
@@ -93,7 +98,8 @@ impl Decisions {
     pub(super) fn promote(&mut self, raft: &mut RaftNode, now: Instant) {
         let Some(learner) = raft.promotable(now) else { return };
         if self.promotion.is_none_or(|(_, until)| now >= until) {
-            self.promotion = raft.call_roll().map(|call| (call, now + ANSWER_WITHIN));
+            self.promotion =
+                raft.call_roll().map(|call| (call, now + ANSWER_WITHIN + raft.round_trip()));
             self.has_acted = true;
         }
         let changes = [Change::Promote(learner)];

@@ -199,8 +199,13 @@ impl Members {
             return Ok(());
         }
         self.next_number += 2;
-        self.removal =
-            Some(Removal::new((node, abandons_ledger), self.next_number, is_agreed, now));
+        self.removal = Some(Removal::new(
+            (node, abandons_ledger),
+            self.next_number,
+            is_agreed,
+            raft.round_trip(),
+            now,
+        ));
         self.ask(raft, now);
         Ok(())
     }

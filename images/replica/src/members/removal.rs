@@ -81,18 +81,20 @@ pub(super) struct Removal {
 }
 
 impl Removal {
-    /// `is_agreed` tells whether all members know [`Terms`].
+    /// `is_agreed` tells whether all members know [`Terms`]. `round_trip` is that to the farthest one.
     pub(super) fn new(
         (node, abandons_ledger): (NodeId, bool),
         number: u64,
         is_agreed: bool,
+        round_trip: Duration,
         now: Instant,
     ) -> Removal {
         let phase = match is_agreed {
             true => Phase::DryRun(RemovalError::NotYet(Delay::NoLeader)),
             false => Phase::Direct { has_asked: false },
         };
-        Removal { node, abandons_ledger, number, phase, ask_at: now, give_up: now + ANSWER_TIMEOUT }
+        let give_up = now + ANSWER_TIMEOUT + round_trip.times(limits::ANSWER_ROUND_TRIPS);
+        Removal { node, abandons_ledger, number, phase, ask_at: now, give_up }
     }
 
     pub(super) fn node(&self) -> NodeId {

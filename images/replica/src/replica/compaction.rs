@@ -10,11 +10,21 @@ const ROOM_SHARE: u64 = 4;
 const ROOM_EIGHTHS_MAX: u64 = 5;
 /// Until then, it is deferred while it would be larger than this multiple of the log since the last one.
 const LOG_PER_SNAPSHOT: u64 = 2;
+/// A snapshot is also due when replaying the log would take this much work: about a second under emulation.
+const REPLAY_WORK_MAX: u64 = 20_000_000;
+/// It may be larger by one byte for so much of that work, and then takes a fraction of its time.
+const WORK_PER_BYTE: u64 = 2;
 /// When more than one Nth of the log's capacity is used, entries before the newest snapshot are not kept as a
 /// backup for it.
 const TIGHT_SHARE: u64 = 2;
 
 impl ReplicatedLog {
+    /// Applying entries has taken this much work beyond what their number and size imply. The unit is about
+    /// that of a step of a script.
+    pub fn note_work(&mut self, work: u64) {
+        self.snapshots.work_since += work;
+    }
+
     /// Whether to take a snapshot of the state at `applied` now. `state_bytes` is its approximate size.
     pub fn wants_snapshot(&self, applied: LogIndex, state_bytes: u64, now: Instant) -> bool {
         let Some(member) = &self.member else { return false };
@@ -30,17 +40,20 @@ impl ReplicatedLog {
         }
         self.is_snapshot_needed(applied)
             || self.is_snapshot_due(applied)
-                && state_bytes <= LOG_PER_SNAPSHOT * snapshots.bytes_since
+                && state_bytes
+                    <= LOG_PER_SNAPSHOT * snapshots.bytes_since
+                        + snapshots.work_since / WORK_PER_BYTE
                 && !member.raft.is_feeding_snapshot(now)
     }
 
-    /// Whether enough has been written to the log since the last snapshot.
+    /// Whether enough has been written to the log, or executed, since the last snapshot.
     #[inline(always)]
     fn is_snapshot_due(&self, applied: LogIndex) -> bool {
         let status = self.store.status();
         let entries = applied.0 - self.snapshots.newest.0;
         entries >= self.config.snapshot_entries.min(status.slots / ROOM_SHARE)
             || self.snapshots.bytes_since >= status.body_bytes / ROOM_SHARE
+            || self.snapshots.work_since >= REPLAY_WORK_MAX
     }
 
     /// Whether a snapshot is needed immediately: because of damage, for a follower, or because the log is

@@ -54,6 +54,11 @@ impl ReplicatedLog {
         }
     }
 
+    /// Whether the log on the disk has little room left until the next snapshot.
+    pub fn is_log_nearly_full(&self) -> bool {
+        self.is_log_spared
+    }
+
     /// Whether this node leads and its log is almost full, so that only writes that free memory are accepted.
     pub fn spares_log(&self) -> bool {
         self.is_log_spared && self.member.as_ref().is_some_and(|member| member.raft.is_leader())

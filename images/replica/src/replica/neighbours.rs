@@ -1,7 +1,5 @@
 //! Messages between the other services of the nodes, which share the replica's links.
 
-use alloc::vec::Vec;
-
 use base::{Instant, NodeId};
 use bytes::Bytes;
 use wire::{Lane, ServiceId, TraceContext};
@@ -34,16 +32,6 @@ impl ReplicatedLog {
     ) -> bool {
         let Some(member) = &mut self.member else { return false };
         member.links.send(to, ServiceId::KV, Lane::Bulk, trace, content, now).is_ok()
-    }
-
-    /// Sends a message to the key-value services of all other members. It may be lost.
-    pub fn broadcast_kv(&mut self, content: &Bytes, now: Instant) {
-        let Some(member) = &self.member else { return };
-        let (own, members) = (self.config.raft.id, member.raft.configuration().members());
-        let others: Vec<NodeId> = members.filter(|to| *to != own).collect();
-        for to in others {
-            self.send_kv(to, TraceContext::default(), content.clone(), now);
-        }
     }
 
     /// Sends a message behind the entries of the log, to those nodes whose link is not backed up.

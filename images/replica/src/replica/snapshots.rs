@@ -75,6 +75,8 @@ pub struct Snapshots {
     pub(super) newest: LogIndex,
     /// Bytes written to the log since the newest snapshot was started.
     pub(super) bytes_since: u64,
+    /// The work of the entries that were applied since then; see [`ReplicatedLog::note_work`].
+    pub(super) work_since: u64,
     begun: Instant,
     retry_at: Instant,
     counts: SnapshotCounts,
@@ -218,7 +220,7 @@ impl ReplicatedLog {
             return None;
         }
         self.snapshots.activity = Activity::Taking { waiting: None, is_complete: false };
-        (self.snapshots.begun, self.snapshots.bytes_since) = (now, 0);
+        (self.snapshots.begun, self.snapshots.bytes_since, self.snapshots.work_since) = (now, 0, 0);
         Some(configuration)
     }
 
@@ -363,7 +365,7 @@ impl ReplicatedLog {
             ));
         }
         self.snapshots.counts.installed += 1;
-        self.snapshots.bytes_since = 0;
+        (self.snapshots.bytes_since, self.snapshots.work_since) = (0, 0);
         if let Some(member) = &mut self.member {
             member.raft.handle_snapshot_installed(&meta);
         }

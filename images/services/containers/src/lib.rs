@@ -20,6 +20,7 @@ mod migration;
 mod outbox;
 mod partition;
 mod programs;
+mod replicated;
 mod requests;
 mod runs;
 mod slices;
@@ -41,20 +42,19 @@ use base::{Instant, NodeId};
 use blobs::{Blobs, Store};
 use bytes::Bytes;
 use crypto::Digest;
-use kv::command::Write;
 use log::Level;
-use sched::state::{Capacities, Command, encode_outcome};
+use sched::state::Capacities;
 use sched::{Profile, ResourceRequirement, Scheduler};
 use service::{
-    Effect, Event, Offer, Outcome, Position, Request, RequestId, Response, Service, ServiceError,
-    Start, StateMachine, StreamAction, Ticket,
+    Effect, Event, Offer, Outcome, Request, RequestId, Response, Service, ServiceError, Start,
+    StateMachine, StreamAction, Ticket,
 };
 use telemetry::Page;
 
 pub use addresses::REPLICA_NETWORK;
 pub use definition::{DEFINITION, SCHEDULE, VERSION};
 use fencing::Fences;
-use instances::{AffectedReplicas, Instances};
+use instances::Instances;
 use logs::{Excerpt, Logs};
 use memory::Memory;
 use migration::Migrations;
@@ -67,8 +67,6 @@ use snapshots::Snapshots;
 use tunnels::Tunnels;
 use uploads::Uploads;
 
-/// The version of the cluster from which containers may have users and secrets.
-const IDENTITIES_VERSION: u32 = 9;
 /// The tag of its requests to the disk.
 const DISK_TAG: u64 = 1;
 
@@ -331,6 +329,10 @@ impl Service for Containers {
             Event::Security(state) => self.identities.state = state.clone(),
             Event::Key(key) => self.identities.key = Some(key.clone()),
             Event::Entropy(entropy) => self.secret = secret_of(entropy),
+            Event::RoundTrip(round_trip) => {
+                self.blobs.set_round_trip(round_trip);
+                self.migrations.round_trip = round_trip;
+            }
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),
             Event::Accepted(it) => {
@@ -450,48 +452,5 @@ impl Service for Containers {
             return;
         }
         self.scheduler.check_invariants();
-    }
-}
-
-impl StateMachine for Containers {
-    fn apply(&mut self, command: &Bytes, at: Position) -> Bytes {
-        self.is_state_changed = true;
-        let leads = self.leader == Some(self.id);
-        let affected = leads.then(|| AffectedReplicas::of(self.scheduler.state(), command));
-        self.scheduler.handle_clock_offset(at.clock_offset_ms);
-        let outcome = self.scheduler.apply(command, at.index, at.clock_ms);
-        if let Some(affected) = affected {
-            affected.remove_lost(self.scheduler.state(), &mut self.outbox);
-        }
-        encode_outcome(&outcome).into()
-    }
-
-    fn as_write(&self, command: &Bytes) -> Option<(acl::Grant, Write)> {
-        let is_owner = |node, epoch| self.scheduler.state().is_owner(node, epoch);
-        #[cfg(feature = "slicing")]
-        let is_owner = |node, epoch| is_owner(node, epoch) || self.slicer.ignores_epochs();
-        fencing::permitted_write(is_owner, command).ok()
-    }
-
-    fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        let command = (version < IDENTITIES_VERSION).then(|| Command::decode(command).ok())??;
-        command.identity_extension().or(command.extension().filter(|_| version < VERSION))
-    }
-
-    fn handle_store_bytes(&mut self, bytes: u64) {
-        self.scheduler.handle_store_bytes(bytes.max(memory::DATA_MIN_BYTES));
-    }
-
-    fn store_bytes_max(&self) -> Option<u64> {
-        self.scheduler.state().store_bytes_max()
-    }
-
-    fn save(&self) -> Bytes {
-        self.scheduler.state().save().into()
-    }
-
-    fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
-        self.is_state_changed = true;
-        self.scheduler.restore(state)
     }
 }

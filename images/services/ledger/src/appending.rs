@@ -16,6 +16,8 @@ use super::{LedgerService, ROOM_MIN_SHARE, ROOM_PER_MEMBER_BYTES};
 
 /// A warning is logged when the ledger reaches each of these shares of its space.
 const WARNING_PERCENTS: [u64; 4] = [75, 90, 95, 100];
+/// From this share on, it is also a warning of the node's health.
+const NEARLY_FULL_PERCENT: u64 = 90;
 
 pub(super) const NOT_READY: Response =
     Response::error(ErrorCode::Unavailable, "this node is still reading its disk");
@@ -132,7 +134,12 @@ impl LedgerService {
         if reached > self.warnings {
             self.warnings = reached;
             let advice = "to enlarge it, at least double the size of the disks";
-            self.log(Level::Warn, format!("the ledger is {percent} % full; {advice}"));
+            let text =
+                format!("the ledger is {} % full or more; {advice}", WARNING_PERCENTS[reached - 1]);
+            self.outputs.push_back(match percent >= NEARLY_FULL_PERCENT {
+                true => Effect::Warn("ledger_space", text.into()),
+                false => Effect::Log(Level::Warn, text),
+            });
         }
     }
 }

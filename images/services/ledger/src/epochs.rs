@@ -113,6 +113,7 @@ impl LedgerService {
         }
         bft.set_room(0);
         bft.set_dates(self.dates);
+        bft.set_round_trip(self.round_trip);
         self.gone.iter().for_each(|peer| bft.handle_peer_unreachable(*peer, now));
         self.have_logs_changed = true;
         self.inbox.begin_epoch(&self.keyring);

@@ -118,6 +118,8 @@ pub(crate) struct LedgerService {
     /// The peers that were reported gone, and have been silent since.
     gone: BTreeSet<NodeId>,
     dates: Dates,
+    /// To the farthest node.
+    round_trip: base::Duration,
     /// By their deadlines.
     polls: Vec<polling::Poll>,
     /// The signature log and the entry log.
@@ -227,6 +229,7 @@ impl LedgerService {
             membership,
             gone: BTreeSet::new(),
             dates: Dates::default(),
+            round_trip: base::Duration::ZERO,
             polls: Vec::new(),
             signed,
             entries,
@@ -337,6 +340,10 @@ impl Service for LedgerService {
             Event::Unreachable(peer) => self.handle_peer_unreachable(peer, now),
             Event::Late(delay) => {
                 self.active().into_iter().for_each(|it| it.note_delay(delay, now))
+            }
+            Event::RoundTrip(round_trip) => {
+                self.round_trip = round_trip;
+                self.active().into_iter().for_each(|it| it.set_round_trip(round_trip));
             }
             Event::Admitted(is_admitted) => {
                 self.is_held = !is_admitted;

@@ -141,7 +141,12 @@ impl LedgerService {
         let requester = Requester::Client(id);
         let Some(replica) = &self.replica else { return self.tell(requester, NOT_READY) };
         self.attempt(
-            Read { requester, query, deadline: now + WAIT, round: replica.reads.round + 1 },
+            Read {
+                requester,
+                query,
+                deadline: now + WAIT + self.round_trip.times(4),
+                round: replica.reads.round + 1,
+            },
             now,
         );
     }

@@ -201,6 +201,7 @@ impl World {
                     | Effect::Defer(_)
                     | Effect::Throttle(_)
                     | Effect::Exhausted(..) => {}
+                    Effect::Warn(_, text) => self.notes.push(format!("{from}: {text}")),
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                     other => panic!("it uses no other log, service or connection: {other:?}"),
                 }

@@ -115,3 +115,12 @@ pub const PAGE_KEYS_MAX: u64 = 1_000;
 
 /// A page of keys ends when it has this size.
 pub const PAGE_KEYS_MAX_BYTES: usize = 64 * 1024;
+
+/// A peer whose round trip is shorter than this is on the LAN. No timeout and no window depends on it.
+pub const ROUND_TRIP_NEAR_MS: u64 = 20;
+
+/// Longer round trips count as this, so that no peer can make others wait for as long as it likes.
+pub const ROUND_TRIP_MAX_MS: u64 = 1_000;
+
+/// Over a distance, a client waits so many round trips longer: for an election, and for its request.
+pub const ANSWER_ROUND_TRIPS: u64 = 8;

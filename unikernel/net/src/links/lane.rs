@@ -10,11 +10,10 @@ use wire::{FrameError, ServiceId, TraceContext};
 use super::SendError;
 use super::assembly::{Assembly, Incoming, Part};
 use super::rtt::Rtt;
+use super::window::{self, Window};
 
-/// Maximum number of unacknowledged frames, which is the range of the selective acknowledgement.
-const WINDOW_MAX: usize = 32;
-/// Initial window, also used after a loss: as many frames as are acknowledged together.
-const WINDOW_MIN: usize = ACKNOWLEDGE_EVERY as usize;
+/// A receiver keeps frames up to this far behind a gap.
+const EARLY_MAX: usize = window::NEAR_FRAMES_MAX;
 /// A frame counts as lost when this many later ones have arrived.
 const OVERTAKEN_MAX: u32 = 3;
 /// Maximum number of frames that are retransmitted at once after a timeout.
@@ -23,7 +22,9 @@ const RESEND_MAX: usize = 4;
 /// flush and a scheduling delay usually take, because a separate frame wakes the other machine for nothing …
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(25);
 /// … and the maximum number of frames without an acknowledgement.
-const ACKNOWLEDGE_EVERY: u32 = 8;
+const ACKNOWLEDGE_EVERY: u32 = window::FRAMES_MIN as u32;
+/// On a LAN, even a delayed acknowledgement arrives within this time.
+pub(super) const NEAR_ACKNOWLEDGED_WITHIN: Duration = Duration::from_millis(35);
 /// Maximum number of queued messages.
 const QUEUE_MAX_MESSAGES: usize = 512;
 /// Maximum size of queued messages; a single larger one is accepted if the queue is empty.
@@ -72,7 +73,7 @@ struct Sending {
     in_flight: VecDeque<InFlight>,
     /// Invariant: the number of lost frames among them.
     lost: usize,
-    window: usize,
+    window: Window,
     /// When the retransmission timer expires.
     deadline: Option<Instant>,
 }
@@ -81,7 +82,7 @@ struct Sending {
 #[derive(Debug, Default)]
 struct Receiving {
     wanted: u32,
-    /// Frames that arrived before the next expected one. Invariant: at most `WINDOW_MAX`, all after `wanted`.
+    /// Frames that arrived before the next expected one. Invariant: at most `EARLY_MAX`, all after `wanted`.
     early: BTreeMap<u32, Part>,
     assembly: Assembly,
     /// Number of frames since the last acknowledgement.
@@ -108,7 +109,7 @@ impl LaneState {
             next_sequence: 0,
             in_flight: VecDeque::new(),
             lost: 0,
-            window: WINDOW_MIN,
+            window: Window::new(),
             deadline: None,
         };
         let receiving = Receiving::default();
@@ -136,7 +137,8 @@ impl LaneState {
     /// Whether there is a frame to send.
     pub(super) fn has_frame(&self, now: Instant) -> bool {
         let sending = &self.sending;
-        let has_new = !sending.queue.is_empty() && sending.in_flight.len() < sending.window;
+        let has_new =
+            !sending.queue.is_empty() && sending.in_flight.len() < sending.window.frames();
         has_new || sending.lost > 0 || self.must_acknowledge(now)
     }
 
@@ -167,7 +169,7 @@ impl LaneState {
                 part,
             });
         }
-        if self.sending.in_flight.len() < self.sending.window
+        if self.sending.in_flight.len() < self.sending.window.frames()
             && let Some((part, reservation)) = self.sending.cut(content_max)
         {
             let sequence = self.sending.next_sequence;
@@ -239,7 +241,7 @@ impl LaneState {
         sending.count_lost();
         if is_news {
             rtt.relax();
-            sending.window = (sending.window + count).min(WINDOW_MAX);
+            sending.window.grow(count, rtt.distance);
         }
         if count > 0 {
             // Acknowledgements of later frames do not restart the timer, or the first one might never be
@@ -261,8 +263,8 @@ impl LaneState {
         Assembly::check(&part)?;
         let receiving = &mut self.receiving;
         let ahead = sequence.wrapping_sub(receiving.wanted);
-        if ahead as usize > WINDOW_MAX {
-            // The frame was probably received before, and the acknowledgement was lost.
+        if ahead as usize > EARLY_MAX {
+            // The frame was received before and the acknowledgement was lost, or it is far behind a gap.
             self.duplicates += 1;
             receiving.acknowledge_now = true;
             return Ok(());
@@ -312,7 +314,7 @@ impl LaneState {
         }
         rtt.back_off();
         sending.deadline = Some(now + rtt.timeout());
-        sending.window = (sending.window / 2).max(WINDOW_MIN);
+        sending.window.note_timeout();
         let missing = sending.in_flight.iter_mut().filter(|frame| !frame.has_arrived);
         missing.take(RESEND_MAX).for_each(|frame| frame.is_lost = true);
         sending.count_lost();
@@ -343,7 +345,7 @@ impl LaneState {
             }
         }
         sending.next_sequence = 0;
-        sending.window = WINDOW_MIN;
+        sending.window = Window::new();
         sending.deadline = None;
         lost
     }
@@ -380,7 +382,7 @@ impl LaneState {
         let sending = &self.sending;
         let bytes: usize = sending.queue.iter().map(|message| message.content.len()).sum();
         assert_eq!(bytes, sending.queued_bytes);
-        assert!(sending.in_flight.len() <= WINDOW_MAX);
+        assert!(sending.in_flight.len() <= window::FRAMES_MAX);
         let lost = sending.in_flight.iter().filter(|frame| frame.is_lost).count();
         assert_eq!(lost, sending.lost, "what is lost is sent again");
         assert!(sending.queue.front().is_none_or(|message| sending.offset < message.content.len()));
@@ -439,12 +441,16 @@ impl Sending {
     /// Marks frames as lost that enough later ones have overtaken; each frame is marked only once.
     fn find_overtaken(&mut self) {
         let mut later = self.in_flight.iter().filter(|frame| frame.has_arrived).count() as u32;
+        let mut is_any_lost = false;
         for frame in &mut self.in_flight {
             if frame.has_arrived {
                 later -= 1;
             } else if later >= OVERTAKEN_MAX && !frame.is_resent {
-                frame.is_lost = true;
+                is_any_lost |= !core::mem::replace(&mut frame.is_lost, true);
             }
+        }
+        if is_any_lost {
+            self.window.note_loss();
         }
     }
 }

@@ -44,6 +44,12 @@ impl Memory {
         Ok(Some(reservation))
     }
 
+    /// Whether [`Memory::reserve`] would succeed for a new message of this size.
+    pub(super) fn can_send(&self, bytes: usize) -> bool {
+        let BudgetStatus { limit, used, .. } = self.sending.status();
+        bytes <= SMALL_MAX_BYTES || used + bytes <= limit
+    }
+
     /// Size and usage of the budgets.
     pub(super) fn status(&self) -> BudgetStatus {
         let (sending, receiving) = (self.sending.status(), self.receiving.status());

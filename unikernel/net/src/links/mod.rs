@@ -18,6 +18,7 @@ mod admission;
 mod assembly;
 mod datagrams;
 mod disconnecting;
+mod distance;
 mod encryption;
 pub(crate) mod frame;
 mod guests;
@@ -27,6 +28,8 @@ mod path;
 mod peer;
 mod round_robin;
 mod rtt;
+mod status;
+mod window;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,9 +46,10 @@ use encryption::Encryption;
 pub use encryption::{Protection, Secrets};
 use guests::Guests;
 use memory::Memory;
+pub use peer::Life;
 use peer::Peer;
-pub use peer::{Life, PeerStatus, Volume};
 use round_robin::RoundRobin;
+pub use status::{Backlog, PeerStatus, Volume};
 
 /// Configuration of a node's links.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -169,6 +173,7 @@ pub struct Links {
     is_disconnected: bool,
     /// The peers whose MTU has changed since [`Links::poll_mtu`].
     resized: BTreeSet<NodeId>,
+    farthest: distance::Farthest,
     counters: Counters,
 }
 
@@ -201,6 +206,7 @@ impl Links {
             round_robin: RoundRobin::default(),
             is_disconnected: false,
             resized: BTreeSet::new(),
+            farthest: distance::Farthest::default(),
             counters: Counters::default(),
         }
     }
@@ -295,6 +301,16 @@ impl Links {
         self.peers.get(&peer).map_or(0, Peer::queued_bytes)
     }
 
+    /// The state of the bulk lane to a peer, for senders that slow down instead of losing messages.
+    pub fn backlog(&self, peer: NodeId) -> Option<Backlog> {
+        self.peers.get(&peer).map(Peer::backlog)
+    }
+
+    /// Whether there is memory for sending a message of this size, to any number of peers.
+    pub fn has_memory_for(&self, bytes: usize) -> bool {
+        self.memory.can_send(bytes)
+    }
+
     /// Handles a received frame.
     pub fn handle_frame(&mut self, mut frame: Frame, now: Instant) -> Disposition {
         if self.is_disconnected && self.is_from_node(&frame) {
@@ -362,6 +378,9 @@ impl Links {
         }
         if peer.mtu() != mtu {
             self.resized.insert(source);
+        }
+        if let Kind::Datagram { service: ServiceId::PROBE, .. } = repr.kind {
+            self.farthest.review_at = Some(now);
         }
         peer.received.count(packet.content().len() + trailer_bytes);
         // Counts the copy from the frame, and into a message if that has several fragments.

@@ -1,6 +1,6 @@
 //! Finds the MTU of the path to a peer by probing (RFC 8899). ICMP is of no use: bridges send none.
 //!
-//! A link begins with the MTU of the NIC, so a healthy network sees no probes. A search starts when a long
+//! A link begins with the MTU of the NIC, so a healthy network sees no search. One starts when a long
 //! frame is lost twice in a row. Each round sends a probe of the size that is known to pass, and longer ones.
 //! It only counts if that first one is answered, which tells a narrow path from a peer that is gone, or too
 //! old to know probes.

@@ -8,13 +8,16 @@ use wire::{FrameError, Kind, Lane, Repr, ServiceId, TraceContext};
 
 use super::assembly::{Incoming, Part};
 use super::datagrams::{self, Datagrams};
-use super::lane::{LaneState, Outgoing, Payload};
+use super::distance::Distance;
+use super::lane::{self, LaneState, Outgoing, Payload};
 use super::path::Path;
 use super::rtt::Rtt;
-use super::{Config, SendError};
+use super::{Backlog, Config, PeerStatus, SendError, Volume};
 
 /// A peer is considered silent after this many consecutive timeouts: its queue is dropped.
 const SILENT_AFTER: u32 = 8;
+/// Senders stop waiting for it after this many.
+const AWAITED_FOR: u32 = 4;
 
 /// An incomplete message is discarded when its sender is silent for longer than this, to free memory.
 const BEGUN_SILENT_MAX: Duration = Duration::from_secs(1);
@@ -44,53 +47,6 @@ pub(super) fn is_about_admission(repr: &Repr) -> bool {
     matches!(repr.kind, Kind::Datagram { service: ServiceId::ADMISSION, .. })
 }
 
-/// The traffic of a link in one direction.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Volume {
-    /// The number of frames.
-    pub frames: u64,
-    /// Their size, with all headers.
-    pub bytes: u64,
-}
-
-impl Volume {
-    pub(super) fn count(&mut self, content_bytes: usize) {
-        self.frames += 1;
-        self.bytes += (super::frame::OVERHEAD_BYTES + content_bytes) as u64;
-    }
-}
-
-/// Status of a link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PeerStatus {
-    /// Whether the node is a guest, which only has a link for a while.
-    pub is_guest: bool,
-    /// Whether there is a session with it.
-    pub is_encrypted: bool,
-    /// Number of starts of the peer, if it was ever heard.
-    pub epoch: Option<u32>,
-    /// Time since it was last heard.
-    pub silent: Option<Duration>,
-    /// The smoothed round-trip time.
-    pub rtt: Option<Duration>,
-    /// Number of unacknowledged frames.
-    pub in_flight: usize,
-    /// Number of queued messages.
-    pub queued: usize,
-    /// Retransmitted frames.
-    pub resent: u64,
-    /// Duplicate frames received.
-    pub duplicates: u64,
-    /// Frames from another machine with the peer's ID and number of starts.
-    pub twins: u64,
-    /// Frames and messages that were dropped because the link was reset or the peer was silent.
-    pub dropped: u64,
-    /// Transmitted frames.
-    pub sent: Volume,
-    /// Accepted frames.
-    pub received: Volume,
-}
-
 /// The link to one peer.
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -110,6 +66,7 @@ pub(super) struct Peer {
     bulk: LaneState,
     path: Path,
     rtt: Rtt,
+    pub(super) distance: Distance,
     incoming: VecDeque<Incoming>,
     heard: Option<Instant>,
     dropped: u64,
@@ -132,6 +89,7 @@ impl Peer {
             bulk: LaneState::new(),
             path: Path::new(content_max),
             rtt: Rtt::default(),
+            distance: Distance::default(),
             incoming: VecDeque::new(),
             heard: None,
             dropped: 0,
@@ -156,6 +114,17 @@ impl Peer {
 
     pub(super) fn queued_bytes(&self) -> usize {
         self.urgent.queued_bytes() + self.bulk.queued_bytes()
+    }
+
+    pub(super) fn backlog(&self) -> Backlog {
+        Backlog {
+            messages: self.bulk.queued(),
+            bytes: self.bulk.queued_bytes(),
+            is_idle: self.bulk.queued() + self.bulk.in_flight() == 0,
+            is_silent: self.is_muted || self.rtt.backoff() >= AWAITED_FOR,
+            stream: self.stream,
+            epoch: self.identity.map(|(life, _)| life.epoch),
+        }
     }
 
     /// Accepts this start of the peer from now on, and no other; `None` ends that.
@@ -219,17 +188,26 @@ impl Peer {
         }
         self.recognise(repr)?;
         self.heard = Some(now);
+        if self.rtt.backoff() > 0 && self.urgent.in_flight() + self.bulk.in_flight() == 0 {
+            // It is back, and no acknowledgement would show that.
+            self.rtt.relax();
+        }
         let lane = match repr.lane {
             Lane::Urgent => &mut self.urgent,
             Lane::Bulk => &mut self.bulk,
         };
-        if repr.acknowledged_stream == self.stream {
-            lane.handle_acknowledgement(repr.wanted, repr.selective, &mut self.rtt, now);
+        if repr.acknowledged_stream == self.stream
+            && lane.handle_acknowledgement(repr.wanted, repr.selective, &mut self.rtt, now)
+            && self.rtt.smoothed() > Some(lane::NEAR_ACKNOWLEDGED_WITHIN)
+        {
+            self.distance.doubt(now);
         }
         match repr.kind {
             Kind::Acknowledgement => Ok(()),
             Kind::Datagram { service: ServiceId::PROBE, .. } => {
-                if self.path.handle(content, now) {
+                if self.distance.handle(content, now) {
+                    self.rtt.distance = self.distance.round_trip();
+                } else if self.path.handle(content, now) {
                     self.follow_path();
                 }
                 Ok(())
@@ -325,7 +303,8 @@ impl Peer {
 
     /// Whether [`Peer::next_frame`] would return a frame that is not bulk traffic.
     pub(super) fn has_urgent_frame(&self, now: Instant) -> bool {
-        let is_ready = || (self.urgent.has_frame(now) || self.path.has_frame()) && !self.is_muted;
+        let has_probe = || self.path.has_frame() || self.distance.has_frame();
+        let is_ready = || (self.urgent.has_frame(now) || has_probe()) && !self.is_muted;
         !self.is_held && (!self.datagrams.is_empty() || is_ready())
     }
 
@@ -336,6 +315,7 @@ impl Peer {
         destination: NodeId,
         now: Instant,
     ) -> Option<(Repr, Bytes)> {
+        self.distance.note_traffic(now);
         let datagram = self.datagrams.pop().or_else(|| self.next_probe(now));
         let (lane, state) = if datagram.is_some() || self.urgent.has_frame(now) {
             (Lane::Urgent, &mut self.urgent)
@@ -387,10 +367,10 @@ impl Peer {
     }
 
     fn next_probe(&mut self, now: Instant) -> Option<Outgoing> {
-        let content = self
-            .path
-            .has_frame()
-            .then(|| self.path.next_content(now + self.rtt.first_timeout()))??;
+        let content = match self.path.has_frame() {
+            true => self.path.next_content(now + self.rtt.first_timeout())?,
+            false => self.distance.next_content(now)?,
+        };
         Some(Outgoing {
             service: ServiceId::PROBE,
             trace: TraceContext::default(),
@@ -406,6 +386,7 @@ impl Peer {
         let was_late = self.urgent.handle_timeout(&mut self.rtt, now)
             | self.bulk.handle_timeout(&mut self.rtt, now);
         if was_late {
+            self.distance.doubt(now);
             self.path.suspect(self.urgent.lost_again_bytes().max(self.bulk.lost_again_bytes()));
         }
         if was_late && self.rtt.backoff() >= SILENT_AFTER {

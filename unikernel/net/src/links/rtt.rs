@@ -2,9 +2,10 @@
 
 use base::Duration;
 
-/// Minimum timeout: acknowledgements may be delayed, and a virtual machine may have to wait for a processor.
+/// Minimum timeout on a LAN: acknowledgements may be delayed, and a virtual machine may have to wait for a
+/// processor.
 const TIMEOUT_MIN: Duration = Duration::from_millis(50);
-/// Maximum timeout.
+/// Maximum timeout on a LAN.
 const TIMEOUT_MAX: Duration = Duration::from_millis(320);
 /// Initial timeout, before the first measurement.
 const TIMEOUT_FIRST: Duration = Duration::from_millis(80);
@@ -15,6 +16,8 @@ pub(super) struct Rtt {
     smoothed: Option<(u64, u64)>,
     /// How often the timeout was doubled since the last answer.
     backoff: u32,
+    /// The round trip of the network alone, or zero on a LAN. Both limits of the timeout grow with it.
+    pub(super) distance: Duration,
 }
 
 impl Rtt {
@@ -47,7 +50,7 @@ impl Rtt {
 
     /// The current timeout.
     pub(super) fn timeout(&self) -> Duration {
-        self.first_timeout().times(1 << self.backoff).min(TIMEOUT_MAX)
+        self.first_timeout().times(1 << self.backoff).min(self.timeout_max())
     }
 
     /// The timeout before it is doubled.
@@ -55,7 +58,11 @@ impl Rtt {
         let base = self.smoothed.map_or(TIMEOUT_FIRST, |(smoothed, variation)| {
             Duration::from_nanos(smoothed + 4 * variation)
         });
-        base.clamp(TIMEOUT_MIN, TIMEOUT_MAX)
+        base.clamp(TIMEOUT_MIN + self.distance, self.timeout_max())
+    }
+
+    fn timeout_max(&self) -> Duration {
+        TIMEOUT_MAX + self.distance.times(2)
     }
 
     /// The smoothed round-trip time.

@@ -13,6 +13,8 @@ pub(super) fn write(page: &mut Page, view: &View<'_>) {
     counters(page, &status, view);
     let help = "How much longer the election timeout is because of overload.";
     page.gauge("coterie_raft_backoff_seconds", help, Seconds(raft.backoff().as_nanos()));
+    let help = "The round trip to the farthest member, which timeouts allow for; 0 on a LAN.";
+    page.gauge("coterie_raft_round_trip_seconds", help, Seconds(raft.round_trip().as_nanos()));
     let help = "Starts of other nodes that were rejected because they had lost state.";
     let rejections = view.admission.map_or(0, Admission::rejections);
     page.counter("coterie_raft_peers_rejected_total", help, rejections);

@@ -75,6 +75,8 @@ pub(super) struct Departure {
     confirmed: u32,
     repeat_at: Instant,
     give_up_at: Instant,
+    /// How much longer an answer may take because of the distance.
+    allowance: Duration,
     /// The size of the latest round.
     round_bytes: u64,
     rounds: u16,
@@ -108,6 +110,7 @@ impl Departure {
             confirmed: 0,
             repeat_at: now,
             give_up_at: now + preparation_max(image_bytes),
+            allowance: Duration::ZERO,
             round_bytes: 0,
             rounds: 0,
             sent_bytes: 0,
@@ -115,6 +118,15 @@ impl Departure {
             paused_at: None,
             ended_at: None,
         }
+    }
+
+    /// A part takes several round trips while the window of the link grows.
+    pub(super) fn set_round_trip(&mut self, round_trip: Duration) {
+        self.allowance = round_trip.times(4);
+    }
+
+    fn repeat_after(&self) -> Duration {
+        REPEAT_AFTER + self.allowance
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -144,18 +156,16 @@ impl Departure {
         let is_idle = count == 0 && self.window.is_empty() && self.paused_at.is_none();
         if is_idle || (1..=self.window.len()).contains(&count) {
             self.window.drain(..count);
-            (self.confirmed, self.repeat_at) = (taken, now + REPEAT_AFTER);
+            (self.confirmed, self.repeat_at) = (taken, now + self.repeat_after());
             self.give_up_at = now + self.timeout();
         }
     }
 
     fn timeout(&self) -> Duration {
         let is_paused = self.paused_at.is_some();
-        Duration::from_millis(if is_paused {
-            MIGRATION_PAUSED_SILENCE_MAX_MS
-        } else {
-            MIGRATION_SILENCE_MAX_MS
-        })
+        let near_ms =
+            if is_paused { MIGRATION_PAUSED_SILENCE_MAX_MS } else { MIGRATION_SILENCE_MAX_MS };
+        Duration::from_millis(near_ms) + self.allowance
     }
 
     /// The target runs the program.
@@ -189,7 +199,7 @@ impl Departure {
             self.stage = Stage::Round(Chunks::Changed, u32::MAX);
         }
         if !self.window.is_empty() && now >= self.repeat_at {
-            self.repeat_at = now + REPEAT_AFTER;
+            self.repeat_at = now + self.repeat_after();
             let parts = self.window.iter().cloned();
             outbox
                 .effects
@@ -307,7 +317,7 @@ impl Departure {
 
     fn send(&mut self, part: Vec<u8>, outbox: &mut Outbox, now: Instant) {
         if self.window.is_empty() {
-            self.repeat_at = now + REPEAT_AFTER;
+            self.repeat_at = now + self.repeat_after();
         }
         self.sent_bytes += part.len() as u64;
         let content = Bytes::from(part);

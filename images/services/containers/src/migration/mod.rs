@@ -16,7 +16,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Instant, NodeId};
+use base::{Duration, Instant, NodeId};
 use log::Level;
 use sched::state::{Command, Ending};
 use sched::{Epoch, Event};
@@ -40,6 +40,8 @@ const OWNER: u8 = 4;
 pub(super) struct Migrations {
     departures: Vec<Departure>,
     arrivals: Vec<Arrival>,
+    /// To the farthest node.
+    pub(super) round_trip: Duration,
 }
 
 impl Migrations {
@@ -259,6 +261,7 @@ impl Containers {
             arrival.report(outbox, now);
         }
         for (index, departure) in migrations.departures.iter_mut().enumerate() {
+            departure.set_round_trip(migrations.round_trip);
             let mut progress = departure.handle_timeout(outbox, now);
             if sender == Some(index)
                 && progress == Progress::Going

@@ -87,8 +87,9 @@ impl Links {
     pub fn encrypted(config: Config, pool: Pool, secrets: Secrets, now: Instant) -> Links {
         let (Secrets { key, random, accepts_clear }, Config { cluster, id, epoch, nonce, .. }) =
             (secrets, config.clone());
-        let (life, (frames, backoff)) = (Life { epoch, nonce }, Default::default());
-        let own = Own { cluster, id, life, key, random, frames, rested_at: now, backoff };
+        let (life, (frames, backoff, round_trip)) = (Life { epoch, nonce }, Default::default());
+        let own =
+            Own { cluster, id, life, key, random, frames, rested_at: now, backoff, round_trip };
         let (channels, rations) = Default::default();
         let encryption = Encryption { own, accepts_clear, channels, rations, due: None };
         let peers = config.peers.iter().copied().collect();
@@ -139,6 +140,11 @@ impl Links {
     /// longer for answers: repeats would make them slower still.
     pub fn note_delay(&mut self, delay: Duration, now: Instant) {
         self.encryption.iter_mut().for_each(|it| it.own.backoff.note_delay(delay, now));
+    }
+
+    /// Handshakes wait this much longer for their answers from now on.
+    pub(super) fn allow_handshakes(&mut self, round_trip: Duration) {
+        self.encryption.iter_mut().for_each(|it| it.own.round_trip = round_trip);
     }
 
     /// Drops all but a few encrypted frames of this peer unread, for up to 100 ms.

@@ -28,6 +28,8 @@ pub(super) struct Own {
     /// When the allowance of steps will be full again.
     pub(super) rested_at: Instant,
     pub(super) backoff: Backoff,
+    /// To the farthest peer.
+    pub(super) round_trip: Duration,
 }
 
 impl Own {
@@ -35,15 +37,15 @@ impl Own {
         purpose.prefix(self.cluster, self.id, to)
     }
 
-    /// What is added to the waits for repeats and silence, because the machine has recently been delayed.
+    /// What is added to the waits for repeats and silence: for the distance, and for recent delays.
     pub(super) fn backoff(&mut self, now: Instant) -> Duration {
         self.backoff.note_time(now);
-        self.backoff.extra()
+        self.backoff.extra() + self.round_trip
     }
 
     /// Whether the machine has recently been delayed.
     pub(super) fn is_busy(&mut self, now: Instant) -> bool {
-        self.backoff(now) > Duration::ZERO
+        self.backoff(now) > self.round_trip
     }
 
     /// Whether more than `timeout` and the backoff have passed since `start`.

@@ -1,0 +1,118 @@
+//! Decides when a request has waited in vain.
+//!
+//! A request that is slow because the cluster is busy should not fail: its client would only send it again.
+//! So a deadline moves for as long as requests of the same kind succeed at this node. Without a majority none
+//! does, and all fail within [`limits::KV_ANSWER_WITHIN_MS`] and a few round trips.
+
+use base::{Duration, Instant, limits};
+
+/// How long a write that has started may be overtaken by others. It is stuck then, and holds back later ones.
+pub const OVERTAKEN_MAX: Duration = Duration::from_secs(60);
+
+/// Requests that depend on the same things, so that the success of one is hope for the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Work {
+    /// Commands that go through the log.
+    Write,
+    /// Reads that need a read index.
+    Read,
+    /// Changes that another protocol decides, such as entries of the ledger.
+    Other,
+}
+
+/// What the deadlines of a node's requests follow.
+#[derive(Clone, Debug, Default)]
+pub struct Patience {
+    round_trip: Duration,
+    /// Requests that began before the round trip was known to be so long wait until then.
+    grace_ends: Instant,
+    /// For each kind of work: when it last made progress, and when it has failed since.
+    progressed: [Option<Instant>; 3],
+    failed: [Option<Instant>; 3],
+}
+
+impl Patience {
+    /// Sets the round trip to the farthest member, which is zero on a LAN.
+    pub fn set_round_trip(&mut self, round_trip: Duration, now: Instant) {
+        if round_trip > self.round_trip.times(2) {
+            self.grace_ends = now + round_trip.times(limits::ANSWER_ROUND_TRIPS);
+        }
+        self.round_trip = round_trip;
+    }
+
+    /// See [`Patience::set_round_trip`].
+    pub fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
+    /// How long a request waits without progress.
+    #[inline]
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(limits::KV_ANSWER_WITHIN_MS)
+            + self.round_trip.times(limits::ANSWER_ROUND_TRIPS)
+    }
+
+    /// Such a request has succeeded.
+    #[inline]
+    pub fn note_progress(&mut self, work: Work, now: Instant) {
+        (self.progressed[work as usize], self.failed[work as usize]) = (Some(now), None);
+    }
+
+    /// The node is working through committed entries, which its writes and reads have to wait for.
+    pub fn note_backlog(&mut self, now: Instant) {
+        self.note_progress(Work::Write, now);
+        self.note_progress(Work::Read, now);
+    }
+
+    /// The deadline of a request has passed. Returns its next one, or `None` if it must fail.
+    pub fn extend(&mut self, work: Work, now: Instant) -> Option<Instant> {
+        let by_progress = self.progressed[work as usize].map(|at| at + self.timeout());
+        let next = by_progress.max(Some(self.grace_ends)).filter(|at| *at > now);
+        if next.is_none() {
+            self.failed[work as usize] = Some(now);
+        }
+        next
+    }
+
+    /// When such a request has last failed for lack of progress, unless one has succeeded since.
+    pub fn failed(&self, work: Work) -> Option<Instant> {
+        self.failed[work as usize]
+    }
+
+    /// Earlier failures have another explanation.
+    pub fn forget_failures(&mut self) {
+        self.failed = [None; 3];
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_distance_that_is_found_late_moves_deadlines_once() {
+        let (mut patience, at) = (Patience::default(), Instant::from_millis);
+        patience.set_round_trip(Duration::from_millis(400), at(2_000));
+        patience.set_round_trip(Duration::from_millis(410), at(2_500));
+        assert_eq!(patience.extend(Work::Read, at(2_650)), Some(at(5_200)));
+        assert_eq!(patience.extend(Work::Read, at(5_200)), None);
+    }
+
+    #[test]
+    fn only_progress_of_the_same_kind_moves_a_deadline() {
+        let (mut patience, at) = (Patience::default(), Instant::from_millis);
+        assert_eq!(patience.extend(Work::Write, at(1)), None);
+        patience.note_progress(Work::Read, at(1_000));
+        assert_eq!(patience.extend(Work::Write, at(3_000)), None);
+        assert_eq!(patience.extend(Work::Read, at(3_000)), Some(at(3_650)));
+        assert_eq!(patience.extend(Work::Read, at(3_650)), None);
+        assert_eq!(patience.failed(Work::Write), Some(at(3_000)));
+        patience.note_backlog(at(4_000));
+        patience.set_round_trip(Duration::from_millis(400), at(0));
+        assert_eq!(patience.extend(Work::Write, at(5_000)), Some(at(9_850)));
+        assert_eq!(
+            (patience.failed(Work::Write), patience.extend(Work::Other, at(5_000))),
+            (None, None)
+        );
+    }
+}

@@ -1,0 +1,158 @@
+//! Measures how far away the peers are, so that timeouts and windows can follow the network.
+//!
+//! The round trips of data say little about that: acknowledgements are delayed, and those of repeated frames
+//! are ambiguous. So a link whose frames take long sends a *ping*. That is a short probe (see `path`) whose
+//! length identifies it, so nodes of release 0.3.0 answer it, too. A healthy LAN sees no pings.
+
+use alloc::vec;
+
+use base::{Duration, Instant, limits};
+use bytes::Bytes;
+
+use super::Links;
+
+const NEAR: Duration = Duration::from_millis(limits::ROUND_TRIP_NEAR_MS);
+const FARTHEST: Duration = Duration::from_millis(limits::ROUND_TRIP_MAX_MS);
+/// The least time between two measurements.
+const PING_EVERY: Duration = Duration::from_millis(2 * limits::ROUND_TRIP_MAX_MS);
+/// A peer that has not been measured for this long no longer counts: it is gone, or of no interest.
+const COUNTS_FOR: Duration = Duration::from_secs(15);
+/// The lengths of pings in bytes. Shorter content is an answer.
+const LENGTHS: core::ops::Range<u16> = 3..35;
+
+/// The distance to one peer.
+#[derive(Debug, Default)]
+pub(super) struct Distance {
+    /// The shorter of the last two round trips, because one may have met a pause. Zero on a LAN.
+    round_trip: Duration,
+    last: Duration,
+    measured: Instant,
+    /// The length of the last ping, and when it was sent unless it is answered.
+    length: u16,
+    sent: Option<Instant>,
+    is_due: bool,
+    rests_until: Instant,
+}
+
+impl Distance {
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
+    /// A frame has taken longer than it would on a LAN.
+    pub(super) fn doubt(&mut self, now: Instant) {
+        self.is_due |= now >= self.rests_until;
+    }
+
+    /// A frame is sent. A distant peer is measured for as long as the link is in use.
+    #[inline]
+    pub(super) fn note_traffic(&mut self, now: Instant) {
+        if self.round_trip > Duration::ZERO {
+            self.doubt(now);
+        }
+    }
+
+    pub(super) fn has_frame(&self) -> bool {
+        self.is_due
+    }
+
+    /// The content of a ping, if one is due.
+    pub(super) fn next_content(&mut self, now: Instant) -> Option<Bytes> {
+        core::mem::take(&mut self.is_due).then(|| {
+            self.length =
+                Some(self.length + 1).filter(|it| LENGTHS.contains(it)).unwrap_or(LENGTHS.start);
+            (self.sent, self.rests_until) = (Some(now), now + PING_EVERY);
+            vec![0; self.length.into()].into()
+        })
+    }
+
+    /// Handles the content of a probe. Returns whether it is the answer to the last ping.
+    pub(super) fn handle(&mut self, content: &[u8], now: Instant) -> bool {
+        let Some(sent) = self.sent.take_if(|_| content == self.length.to_le_bytes()) else {
+            return false;
+        };
+        let sample =
+            Some(now.since(sent).min(FARTHEST)).filter(|it| *it >= NEAR).unwrap_or_default();
+        self.round_trip = sample.min(core::mem::replace(&mut self.last, sample));
+        self.measured = now;
+        // A round trip that has become much longer is confirmed at once.
+        self.is_due = sample.times(2) > self.round_trip.times(3);
+        true
+    }
+}
+
+/// The distance to the farthest peer.
+#[derive(Debug, Default)]
+pub(super) struct Farthest {
+    pub(super) round_trip: Duration,
+    /// When that may have changed.
+    pub(super) review_at: Option<Instant>,
+}
+
+impl Links {
+    /// The round trip to the farthest peer that is in use, if it has changed. It is zero on a LAN, and at
+    /// most [`limits::ROUND_TRIP_MAX_MS`].
+    #[inline]
+    pub fn poll_round_trip(&mut self, now: Instant) -> Option<Duration> {
+        self.farthest.review_at.take_if(|at| *at <= now)?;
+        self.review_distances(now)
+    }
+
+    #[cold]
+    fn review_distances(&mut self, now: Instant) -> Option<Duration> {
+        let peers = self.peers.values().map(|peer| &peer.distance);
+        let known = peers.map(|it| (it.round_trip, it.measured + COUNTS_FOR));
+        let farthest =
+            known.filter(|(round_trip, until)| *round_trip > Duration::ZERO && now < *until).max();
+        self.farthest.review_at = farthest.map(|(_, until)| until);
+        let round_trip = farthest.map_or(Duration::ZERO, |(round_trip, _)| round_trip);
+        self.allow_handshakes(round_trip);
+        (core::mem::replace(&mut self.farthest.round_trip, round_trip) != round_trip)
+            .then_some(round_trip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The round trip in milliseconds after pings that take this long, and whether another one is due.
+    fn after(samples_ms: &[u64]) -> (u64, bool) {
+        let (mut distance, mut now) = (Distance::default(), Instant::ORIGIN);
+        for sample_ms in samples_ms {
+            now += PING_EVERY;
+            distance.doubt(now);
+            let length = distance.next_content(now).unwrap().len() as u16;
+            now += Duration::from_millis(*sample_ms);
+            assert!(!distance.handle(&(length + 1).to_le_bytes(), now), "it answers another probe");
+            assert!(distance.handle(&length.to_le_bytes(), now));
+            assert!(!distance.handle(&length.to_le_bytes(), now), "a duplicate");
+        }
+        (distance.round_trip().as_millis(), distance.has_frame())
+    }
+
+    #[test]
+    fn a_distance_counts_once_it_is_confirmed() {
+        assert_eq!(after(&[19, 19]), (0, false));
+        assert_eq!(after(&[400]), (0, true));
+        assert_eq!(after(&[400, 1]), (0, false), "that was a pause");
+        assert_eq!(after(&[410, 400]), (400, false));
+        assert_eq!(after(&[40, 40, 400]), (40, true));
+        assert_eq!(after(&[400, 400, 1]), (0, false));
+    }
+
+    #[test]
+    fn a_peer_cannot_claim_any_distance() {
+        assert_eq!(after(&[60_000; 100]), (limits::ROUND_TRIP_MAX_MS, false));
+    }
+
+    #[test]
+    fn doubts_cause_few_pings() {
+        let mut distance = Distance::default();
+        let pings = (0..10_000).map(Instant::from_millis).filter(|now| {
+            distance.doubt(*now);
+            distance.next_content(*now).is_some()
+        });
+        assert_eq!(pings.count(), 5);
+    }
+}
