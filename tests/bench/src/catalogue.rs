@@ -9,7 +9,7 @@ use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, compare, conditions, console, containers, core, counts, etcd,
     hosts, instructions, machines, mesh, migrate, native, overload, package, raft, sched, security,
-    sim, sizes, soak, speed, tracing, upgrade, wasm,
+    setting, sim, sizes, soak, speed, tracing, upgrade, wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.
@@ -46,6 +46,7 @@ impl Benchmark {
             "counts" => (Clusters, counts::measure),
             "native" => (Clusters, native::measure),
             "overload" => (Clusters, overload::measure),
+            "conditions" => (Clusters, conditions::measure),
             "cluster" => (Clusters, cluster::measure),
             "clients" => (Clusters, clients::measure),
             "raft" => (Clusters, raft::measure),
@@ -101,7 +102,7 @@ impl Benchmark {
         }
         let mut figures = Figures::default();
         if self.kind != Kind::Interop {
-            conditions::note(&mut figures);
+            setting::note(&mut figures);
         }
         let result = (self.measure)(&mut figures, args);
         if self.kind == Kind::Clusters {
@@ -112,8 +113,17 @@ impl Benchmark {
 }
 
 fn check_options(name: &str, args: &Arguments) -> Result<()> {
-    let with_image =
-        ["compare", "console", "containers", "counts", "etcd", "migrate", "native", "overload"];
+    let with_image = [
+        "compare",
+        "conditions",
+        "console",
+        "containers",
+        "counts",
+        "etcd",
+        "migrate",
+        "native",
+        "overload",
+    ];
     for (option, is_given, applies) in [
         ("image", args.image.is_some(), with_image.contains(&name)),
         ("data", args.data.is_some(), name == "sched"),
@@ -126,6 +136,7 @@ fn check_options(name: &str, args: &Arguments) -> Result<()> {
     let parts: &[&str] = match (name, &args.operands[..]) {
         (_, []) | ("package", [_]) => return Ok(()),
         ("compare", _) => &compare::PARTS.map(|part| part.name),
+        ("conditions", _) => &conditions::parts(),
         ("mesh", _) => &mesh::PARTS.map(|(name, _)| name),
         ("migrate", _) => &migrate::PARTS.map(|(name, _)| name),
         ("native", _) => &native::PARTS.map(|(name, _)| name),

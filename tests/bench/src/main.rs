@@ -29,6 +29,7 @@ mod package;
 mod raft;
 mod sched;
 mod security;
+mod setting;
 mod sim;
 mod sizes;
 mod soak;

@@ -1,13 +1,15 @@
-//! A gRPC client for etcd's unary methods. It is cheap, because it shares the processors with the servers.
+//! A gRPC client for etcd's unary methods and for watches. It is cheap, because it shares the processors with
+//! the servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use etcdapi::{METHODS, Method, key_value, put_request, range_request, range_response};
-use etcdapi::{response_header, status_response};
+use etcdapi::{event, response_header, status_response};
+use etcdapi::{watch_create_request, watch_request, watch_response};
 use http1::{Fields, RequestHead};
 use http2::{Body, Connection, Event, StreamId};
 use launcher::clock;
@@ -18,7 +20,7 @@ use crate::tcp;
 /// Before each message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// A request of a few KiB at most, which can be sent many times.
+/// A request, which can be sent many times.
 pub struct Request {
     head: RequestHead,
     body: Vec<u8>,
@@ -69,6 +71,8 @@ pub struct Client {
     opened_at: Instant,
     /// When each began, and what has arrived.
     calls: BTreeMap<StreamId, (Instant, Vec<u8>)>,
+    /// What flow control has held back of each request.
+    unsent: VecDeque<(StreamId, Vec<u8>)>,
     input: Vec<u8>,
 }
 
@@ -83,6 +87,7 @@ impl Client {
             connection,
             opened_at,
             calls: BTreeMap::new(),
+            unsent: VecDeque::new(),
             input: vec![0; 1 << 16],
         })
     }
@@ -97,18 +102,48 @@ impl Client {
         if self.connection.first_capacity(None) < request.body.len() {
             return false;
         }
-        let stream = self.connection.send_request_with(&request.head, None, Body::Follows, true);
-        let Some(stream) = stream else { return false };
+        let Some(stream) = self.open(request) else { return false };
         self.connection.send_first_data(stream, &request.body);
         self.connection.send_end(stream, &Fields::default());
-        self.calls.insert(stream, (clock::now(), Vec::new()));
         true
     }
 
+    /// Sends requests of any size, as many at once as the server allows, and returns how they have ended.
+    pub fn call_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>> {
+        let (mut waiting, mut replies) = (requests.iter().peekable(), Vec::new());
+        while replies.len() < requests.len() {
+            while let Some(request) = waiting.peek()
+                && let Some(stream) = self.open(request)
+            {
+                self.unsent.push_back((stream, request.body.clone()));
+                waiting.next();
+            }
+            replies.extend(self.exchange()?.context("no response in time")?);
+        }
+        Ok(replies)
+    }
+
+    fn open(&mut self, request: &Request) -> Option<StreamId> {
+        let stream = self.connection.send_request_with(&request.head, None, Body::Follows, true)?;
+        self.calls.insert(stream, (clock::now(), Vec::new()));
+        Some(stream)
+    }
+
     fn flush(&mut self) -> Result<()> {
-        self.socket.write_all(self.connection.output())?;
-        self.connection.advance_output(self.connection.output().len());
-        Ok(())
+        loop {
+            self.unsent.retain_mut(|(stream, body)| {
+                body.drain(..self.connection.send_data(*stream, body));
+                if body.is_empty() {
+                    self.connection.send_end(*stream, &Fields::default());
+                }
+                !body.is_empty() && self.calls.contains_key(stream)
+            });
+            if self.connection.output().is_empty() {
+                return Ok(());
+            }
+            self.socket.write_all(self.connection.output())?;
+            self.connection.advance_output(self.connection.output().len());
+        }
     }
 
     /// Sends what is queued, and reads once. Returns the calls that have ended, or `None` after a timeout.
@@ -170,6 +205,62 @@ impl Client {
         let [header, leader] =
             [status_response::HEADER, status_response::LEADER].map(|it| Message(&status).get(it));
         Ok(header.message().get(response_header::MEMBER_ID).bits == leader.bits)
+    }
+}
+
+/// A connection that watches one key.
+pub struct Watcher {
+    client: Client,
+    stream: StreamId,
+    values: VecDeque<Vec<u8>>,
+}
+
+impl Watcher {
+    /// Connects, and waits until the server has confirmed the watch.
+    pub fn new(port: u16, key: &[u8], timeout: Duration) -> Result<Watcher> {
+        let mut create = Vec::new();
+        Encoder(&mut create).bytes(watch_create_request::KEY, key);
+        let request = Request::new(Method::Watch, &[(watch_request::CREATE_REQUEST, &create)]);
+        let mut client = Client::connect(port, timeout)?;
+        let stream = client.open(&request).context("the connection is busy")?;
+        client.connection.send_first_data(stream, &request.body);
+        let mut watcher = Watcher { client, stream, values: VecDeque::new() };
+        let is_created = Message(&watcher.next_response()?).get(watch_response::CREATED).bits == 1;
+        ensure!(is_created, "the watch has not been created");
+        Ok(watcher)
+    }
+
+    /// Waits for the next value of the key.
+    pub fn next_value(&mut self) -> Result<Vec<u8>> {
+        loop {
+            if let Some(value) = self.values.pop_front() {
+                return Ok(value);
+            }
+            let response = self.next_response()?;
+            let response = Message(&response);
+            ensure!(response.get(watch_response::CANCELED).bits == 0, "the watch is canceled");
+            for change in response.all(watch_response::EVENTS) {
+                let value = change.message().get(event::KV).message().get(key_value::VALUE);
+                self.values.push_back(value.bytes.to_vec());
+            }
+        }
+    }
+
+    fn next_response(&mut self) -> Result<Vec<u8>> {
+        loop {
+            let (_, body) =
+                self.client.calls.get_mut(&self.stream).context("the watch has ended")?;
+            if let Some(([_, length @ ..], rest)) = body.split_first_chunk::<PREFIX_BYTES>()
+                && let Some(response) = rest.get(..u32::from_be_bytes(*length) as usize)
+            {
+                let response = response.to_vec();
+                body.drain(..PREFIX_BYTES + response.len());
+                return Ok(response);
+            }
+            if let Some(reply) = self.client.exchange()?.context("no event in time")?.pop() {
+                reply.message.context("the watch has ended")?;
+            }
+        }
     }
 }
 

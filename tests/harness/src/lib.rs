@@ -14,6 +14,7 @@ pub mod resp;
 pub mod tcp;
 pub mod threads;
 pub mod wait;
+pub mod workloads;
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 //! The driver of a cluster. It uses what users have: `scripts/cluster`, and the ports of the nodes.
 
+mod conditions;
 mod containers;
 mod mesh;
 mod requests;
@@ -21,6 +22,7 @@ use serde_json::Value;
 
 use crate::{ELECTION_WITHIN, TIMEOUT, program, wait};
 
+pub use conditions::Condition;
 pub use mesh::MeshApi;
 
 /// The distances from the Redis port of each node to its other ports.

@@ -8,6 +8,7 @@ mod mesh;
 mod operators;
 mod overload;
 mod profile;
+mod strain;
 mod topology;
 
 use base::{ClusterId, Duration, NodeId, Prng};
@@ -113,6 +114,7 @@ impl Plan {
     pub fn with_profile(seed: u64, profile: Option<Profile>) -> Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
+        let drawn = strain::drawn(seed).unwrap_or(drawn);
         let drawn = if etcd::is_drawn(seed) { Profile::Etcd } else { drawn };
         let drawn = if overload::is_drawn(seed) { Profile::Overload } else { drawn };
         let drawn = if operators::is_drawn(seed) { Profile::Operators } else { drawn };
@@ -214,6 +216,11 @@ impl Plan {
     /// Whether the nodes have a second network interface, for users of containers, the mesh or etcd's API.
     pub fn has_outside(&self) -> bool {
         self.restores_every.is_some() || self.profile == Profile::Mesh || self.has_etcd
+    }
+
+    /// Whether only load or distance make it hard, so that no request may fail and the leader must stay.
+    pub fn is_only_strained(&self) -> bool {
+        matches!(self.profile, Profile::Distance | Profile::Bursts) && self.faults.is_empty()
     }
 
     /// Draws the next random fault.

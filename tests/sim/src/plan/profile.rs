@@ -68,6 +68,10 @@ pub enum Profile {
     Mesh,
     /// etcd clients, scripts, and listeners of all protocols, while nodes fail and catch up by snapshot.
     Etcd,
+    /// Round trips of 40 to 400 ms. Half of the runs have no faults, and then no request may fail.
+    Distance,
+    /// Dozens of clients with long values, and slow disks. The same holds.
+    Bursts,
 }
 
 impl Profile {
@@ -136,6 +140,8 @@ impl Profile {
             Profile::Etcd => super::etcd::shape(plan, prng),
             Profile::Mesh => super::mesh::shape(plan, prng),
             Profile::Overload => super::overload::shape(plan, prng),
+            Profile::Distance => super::strain::shape_distance(plan, prng),
+            Profile::Bursts => super::strain::shape_bursts(plan, prng),
             Profile::Operators => super::operators::shape(plan, prng),
         }
     }

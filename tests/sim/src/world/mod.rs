@@ -42,6 +42,9 @@ use event::Event;
 /// The wall-clock time at the beginning of a run.
 const WALL_MS: u64 = 1_700_000_000_000;
 
+/// New nodes have a leader after this long, however far apart they are.
+const FORMED_WITHIN: Duration = Duration::from_secs(12);
+
 /// The results of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
@@ -165,7 +168,7 @@ impl World {
         let mut world = World {
             now: Instant::ORIGIN,
             network: Network::new(plan.network.clone(), prng.next_u64()),
-            clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
+            clients: Clients::new(&plan, prng.next_u64()),
             users: plan
                 .restores_every
                 .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.faults.is_empty())),
@@ -227,7 +230,10 @@ impl World {
     /// If a property is violated. The message names the property, and the seed reproduces the run.
     pub fn run(&mut self) -> Summary {
         self.spans.keep_trees();
-        self.inject_faults();
+        match self.plan.is_only_strained() {
+            true => self.strain(),
+            false => self.inject_faults(),
+        }
         self.check_overload();
         self.recover();
         self.summary()
@@ -240,6 +246,19 @@ impl World {
         let first = self.prng.duration_between(Duration::ZERO, self.plan.fault_interval);
         self.queue.push(self.now + first, Event::Fault);
         self.run_until(self.now + self.plan.fault_phase);
+    }
+
+    /// Runs a first phase without faults, once the cluster has formed.
+    fn strain(&mut self) {
+        self.run_for(FORMED_WITHIN);
+        let terms = self.terms_with_leaders();
+        self.start_clients();
+        self.run_for(self.plan.fault_phase);
+        let [failed, written] =
+            [Kind::Unknown, Kind::Writes].map(|it| self.clients.counts().get(it));
+        assert_eq!(failed, 0, "liveness: requests have failed without a fault");
+        assert_eq!(self.terms_with_leaders(), terms, "liveness: an election without a fault");
+        assert!(written >= 5, "liveness: only {written} writes have succeeded");
     }
 
     /// Processes all events until `end`.

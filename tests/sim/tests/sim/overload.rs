@@ -1,4 +1,4 @@
-//! Clusters whose processor or disks are too slow.
+//! Clusters whose processor, disks or network are too slow.
 
 use base::Duration;
 use sim::plan::{Plan, Profile};
@@ -53,5 +53,29 @@ fn slow_disks_do_not_prevent_an_election() {
             (Some(new), 2),
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn distance_and_bursts_only_slow_a_cluster_down() {
+    for (profile, seeds) in [(Profile::Distance, SEEDS), (Profile::Bursts, 0..4)] {
+        let is_strained = |seed| Plan::with_profile(seed, Some(profile)).is_only_strained();
+        assert!(seeds.clone().any(is_strained));
+        for seed in seeds {
+            runner::run(seed, &Options { profile: Some(profile), ..Options::default() }).passed();
+        }
+    }
+}
+
+#[test]
+fn a_distant_leader_is_replaced_within_a_few_round_trips() {
+    for (seed, nodes) in SEEDS.zip([3, 5].into_iter().cycle()) {
+        let delay = Duration::from_millis(200);
+        let network = Conditions { delay_min: delay, delay_max: delay, ..Conditions::calm() };
+        let mut world = World::new(Plan { network, ..Plan::quiet(seed, nodes) }, seed);
+        world.run_for(Duration::from_secs(20));
+        let old = world.leader();
+        world.crash(old);
+        world.wait_for(10, 10 * 400, |world| world.leaders().find(|id| *id != old));
     }
 }

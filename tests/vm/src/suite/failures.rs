@@ -7,7 +7,6 @@ use harness::{Cluster, ELECTION_WITHIN, resp, wait};
 use launcher::clock;
 
 use super::{World, other_nodes};
-use crate::qmp;
 
 /// How long a node in a minority may take to refuse a request. Its own timeout is a second shorter.
 const REFUSED_WITHIN: Duration = Duration::from_secs(4);
@@ -41,7 +40,7 @@ pub fn leader_killed(world: &mut World) -> Result<()> {
 pub fn slow_disks(world: &mut World) -> Result<()> {
     let (cluster, leader, others) = boot(world)?;
     cluster.write(leader, "before", "1")?;
-    others.iter().try_for_each(|node| qmp::limit_disk(&cluster, *node, 2))?;
+    others.iter().try_for_each(|node| cluster.limit_disk(*node, 2))?;
     cluster.control("kill", leader)?;
     let new = cluster.leader(Some(leader))?;
     let term = || anyhow::Ok(cluster.raft(new)?["term"].take());
@@ -51,7 +50,7 @@ pub fn slow_disks(world: &mut World) -> Result<()> {
         cluster.leader(Some(leader))? == new && term()? == elected_in,
         "node {new} does not stay the leader"
     );
-    others.iter().try_for_each(|node| qmp::limit_disk(&cluster, *node, 0))?;
+    others.iter().try_for_each(|node| cluster.limit_disk(*node, 0))?;
     cluster.write(others[0], "after", "1")?;
     cluster.expect(&others, "before", "1")
 }

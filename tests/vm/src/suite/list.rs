@@ -79,6 +79,18 @@ pub const AREAS: &[Area] = &[
         default("health", 90, health::states),
         full("one-core", 240, crowded::one_core).alone(),
     ]},
+    Area { name: "load", summary: "busy hosts, distance, bursts and costly commands", tests: &[
+        default("conditions", 180, load::matrix::briefly),
+        full("conditions-all", 600, load::matrix::all).alone(),
+        full("far-election", 90, load::distance::election),
+        full("far-fairness", 120, load::distance::fairness).alone(),
+        full("large-hash", 240, load::costly::pipeline).alone(),
+        full("long-replay", 300, load::costly::replay).alone(),
+        full("absent-subscriber", 90, load::readers::absent_subscriber),
+        full("slow-watchers", 240, load::readers::slow_watchers),
+        full("nearly-full", 90, load::warnings::store),
+        full("large-cluster", 300, load::large::writes).alone(),
+    ]},
     Area { name: "ledger", summary: "the ledger, its replicas and malicious nodes", tests: &[
         default("ledger", 120, ledger::survives),
         full("ledger-damaged", 120, ledger_disks::damaged),

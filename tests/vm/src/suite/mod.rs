@@ -36,6 +36,7 @@ mod ledger_disks;
 mod ledger_members;
 mod libraries;
 mod list;
+mod load;
 mod locked;
 mod members;
 mod mesh;

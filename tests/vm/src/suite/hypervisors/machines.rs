@@ -9,7 +9,6 @@ use launcher::cluster::machine::EXIT_DEVICE;
 
 use super::lone::{Lone, Model};
 use super::{Q35, World, status_after};
-use crate::qmp;
 use crate::suite::sizes;
 
 /// The portable types of Proxmox VE: `kvm64`, `x86-64-v2-AES` and `x86-64-v3`. None has RDRAND or FSGSBASE.
@@ -102,7 +101,7 @@ pub fn much_memory(world: &mut World) -> Result<()> {
 pub fn slow_disk(world: &mut World) -> Result<()> {
     let cluster = world.boot(&[])?;
     let leader = cluster.leader(None)?;
-    (1..=3).try_for_each(|node| qmp::limit_disk(&cluster, node, 2))?;
+    (1..=3).try_for_each(|node| cluster.limit_disk(node, 2))?;
     cluster.control("kill", leader)?;
     cluster.write(cluster.leader(Some(leader))?, "x", "slowly")
 }
