@@ -23,7 +23,7 @@ impl ServiceId {
     pub const BFT: ServiceId = ServiceId(4);
     /// The check whether a node has lost state. Links deliver its datagrams from and to any start of a node.
     pub const ADMISSION: ServiceId = ServiceId(9);
-    /// Several datagrams in one frame. Links make and open these themselves.
+    /// Several messages in one frame. Links make and open these themselves.
     pub const BUNDLE: ServiceId = ServiceId(10);
     /// The search for the MTU of a path. Links send and answer these themselves.
     pub const PROBE: ServiceId = ServiceId(11);
@@ -73,15 +73,18 @@ pub struct TraceContext {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// An acknowledgement without content.
-    Acknowledgement,
+    Acknowledgement {
+        /// Whether the source may be sent [`ServiceId::BUNDLE`] as data. This is bit 0 of the sequence number,
+        /// which older versions clear and ignore.
+        reads_bundles: bool,
+    },
     /// A complete message that is not retransmitted. It also acknowledges received frames.
     Datagram {
         /// The service that the message is for.
         service: ServiceId,
         /// The trace context of the message.
         trace: TraceContext,
-        /// Whether the source may be sent [`ServiceId::BUNDLE`]. This is bit 0 of the sequence number, which
-        /// older versions clear and ignore.
+        /// Whether the source may be sent [`ServiceId::BUNDLE`] as a datagram, in the same bit.
         reads_bundles: bool,
     },
     /// A fragment of a message. It also acknowledges received frames.
@@ -159,7 +162,9 @@ impl Repr {
         let trace = TraceContext { trace_id, span_id, flags: trace_flags[0] };
         let service = ServiceId::from_code(bytes[field::SERVICE]).ok_or(malformed);
         let kind = match bytes[field::KIND] {
-            KIND_ACKNOWLEDGEMENT if length == 0 && flags == 0 => Kind::Acknowledgement,
+            KIND_ACKNOWLEDGEMENT if length == 0 && flags == 0 => {
+                Kind::Acknowledgement { reads_bundles: sequence & 1 != 0 }
+            }
             KIND_DATA if flags & !(FLAG_FIRST | FLAG_LAST) == 0 => Kind::Data {
                 service: service?,
                 sequence,
@@ -220,7 +225,9 @@ impl Repr {
         bytes[field::NONCE].copy_from_slice(&self.nonce.to_le_bytes());
         bytes[field::PEER_NONCE].copy_from_slice(&self.peer_nonce.to_le_bytes());
         let (kind, service, sequence, trace) = match self.kind {
-            Kind::Acknowledgement => (KIND_ACKNOWLEDGEMENT, 0, 0, TraceContext::default()),
+            Kind::Acknowledgement { reads_bundles } => {
+                (KIND_ACKNOWLEDGEMENT, 0, u32::from(reads_bundles), TraceContext::default())
+            }
             Kind::Datagram { service, trace, reads_bundles } => {
                 (KIND_DATAGRAM, service.code(), u32::from(reads_bundles), trace)
             }
@@ -294,7 +301,8 @@ mod tests {
     #[test]
     fn what_is_emitted_is_parsed() {
         bytes_of(&data(b"hello"), b"hello");
-        let acknowledgement = Repr { kind: Kind::Acknowledgement, length: 0, ..data(b"") };
+        let kind = Kind::Acknowledgement { reads_bundles: true };
+        let acknowledgement = Repr { kind, length: 0, ..data(b"") };
         bytes_of(&acknowledgement, b"");
         let trace = TraceContext { trace_id: 1 << 90, span_id: 78, flags: 1 };
         let datagram = Kind::Datagram { service: ServiceId::RAFT, trace, reads_bundles: true };

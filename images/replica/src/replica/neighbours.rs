@@ -2,15 +2,16 @@
 
 use base::{Instant, NodeId};
 use bytes::Bytes;
+use net::links::SendError;
 use wire::{Lane, ServiceId, TraceContext};
 
-use super::ReplicatedLog;
+use super::{Member, ReplicatedLog};
 
 /// Messages of services up to this size are urgent: votes, certificates and small proposals.
 const URGENT_MAX_BYTES: usize = 4 * 1024;
 
-/// Messages to a peer are dropped while more than this is queued for it, so that unresponsive peers do not
-/// use up the memory.
+/// Messages of a service are dropped while it has queued more than this for the peer, so that slow peers
+/// do not use up the memory.
 const SERVICE_QUEUE_MAX_BYTES: usize = 256 * 1024;
 
 impl ReplicatedLog {
@@ -42,18 +43,8 @@ impl ReplicatedLog {
         content: &Bytes,
         now: Instant,
     ) {
-        let Some(member) = &mut self.member else { return };
         for &to in nodes {
-            if member.links.queued_bytes(to) <= SERVICE_QUEUE_MAX_BYTES {
-                let _ = member.links.send(
-                    to,
-                    service,
-                    Lane::Bulk,
-                    TraceContext::default(),
-                    content.clone(),
-                    now,
-                );
-            }
+            self.send_for(service, to, Lane::Bulk, content.clone(), now);
         }
     }
 
@@ -62,7 +53,8 @@ impl ReplicatedLog {
         if content.len() <= URGENT_MAX_BYTES { Lane::Urgent } else { Lane::Bulk }
     }
 
-    /// Sends a message to a service on another node. It may be lost.
+    /// Sends a message to a service on another node. Returns whether it was dropped although that node
+    /// answers; it may be lost in any case.
     pub fn send_for(
         &mut self,
         service: ServiceId,
@@ -70,14 +62,15 @@ impl ReplicatedLog {
         lane: Lane,
         content: Bytes,
         now: Instant,
-    ) {
-        let Some(member) = &mut self.member else { return };
-        if member.links.queued_bytes(to) > SERVICE_QUEUE_MAX_BYTES {
-            return;
-        }
+    ) -> bool {
+        let Some(Member { links, .. }) = &mut self.member else { return false };
         let trace = TraceContext::default();
-        // Services tolerate lost messages.
-        let _ = member.links.send(to, service, lane, trace, content, now);
+        let is_full = !links.has_room_for(to, service, SERVICE_QUEUE_MAX_BYTES)
+            || links.send(to, service, lane, trace, content, now) == Err(SendError::QueueFull);
+        if is_full {
+            links.count_dropped(to);
+        }
+        is_full && links.backlog(to).is_some_and(|link| !link.is_silent)
     }
 
     /// See [`net::links::Links::throttle`].

@@ -89,7 +89,7 @@ fn drain(links: &mut Links, now: Instant) {
 /// A frame that a peer might send if it were out of its mind.
 fn frame(input: &mut Input<'_>) -> Vec<u8> {
     let choice = input.u8();
-    let (is_bundle, length) = (choice % 16 == 1, usize::from(input.u8()));
+    let (is_bundle, length) = (matches!(choice % 16, 1 | 2), usize::from(input.u8()));
     let (service, content) = match is_bundle {
         // Small numbers make services and lengths that fit.
         true => (ServiceId::BUNDLE, input.take(length % 16).iter().map(|it| it % 4).collect()),
@@ -98,7 +98,7 @@ fn frame(input: &mut Input<'_>) -> Vec<u8> {
     let trace = TraceContext::default();
     let (first, message_length) = (input.u8(), usize::from(input.u8()));
     let kind = match choice % 8 {
-        0 => Kind::Acknowledgement,
+        0 => Kind::Acknowledgement { reads_bundles: first & 1 != 0 },
         1 => Kind::Datagram { service, trace, reads_bundles: true },
         _ => Kind::Data {
             service,
@@ -115,7 +115,7 @@ fn frame(input: &mut Input<'_>) -> Vec<u8> {
             trace,
         },
     };
-    let is_bare = matches!(kind, Kind::Acknowledgement);
+    let is_bare = matches!(kind, Kind::Acknowledgement { .. });
     let content = if is_bare { Vec::new() } else { content };
     let repr = Repr {
         cluster: CLUSTER,

@@ -30,7 +30,7 @@ impl Label {
             Err(error) => return routine(format!("an invalid frame: {error:?}")),
         };
         match repr.kind {
-            Kind::Acknowledgement => routine(format!("link: expects frame {}", repr.wanted)),
+            Kind::Acknowledgement { .. } => routine(format!("link: expects frame {}", repr.wanted)),
             Kind::Datagram { service, .. } => routine(of_message(service, packet.content()).text),
             Kind::Data { service, is_first: true, is_last: true, .. } => {
                 of_message(service, packet.content())

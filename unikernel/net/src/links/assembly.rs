@@ -28,6 +28,13 @@ pub(super) struct Incoming {
     pub(super) is_assembled: bool,
 }
 
+impl Incoming {
+    /// A message that has arrived in one frame.
+    pub(super) fn whole(service: ServiceId, trace: TraceContext, content: Bytes) -> Incoming {
+        Incoming { service, trace, content, is_assembled: false }
+    }
+}
+
 /// An incomplete message.
 #[derive(Debug, Default)]
 pub(super) struct Assembly {
@@ -46,26 +53,36 @@ impl Assembly {
             && length <= limits::MESSAGE_MAX_BYTES
             && !part.content.is_empty()
             && end <= length
+            && (part.service != ServiceId::BUNDLE || part.is_first && part.is_last)
             && part.is_first == (part.offset == 0)
             && part.is_last == (end == length);
         if is_whole { Ok(()) } else { Err(FrameError::Malformed) }
     }
 
-    /// Adds the next fragment, and returns the message if it is complete. If `memory` is exhausted the
-    /// message is lost. A fragment that does not continue the incomplete message discards it: the sender is
-    /// faulty.
-    pub(super) fn take(&mut self, part: Part, memory: &Budget) -> Option<Incoming> {
+    /// Prepares for the next fragment. Returns whether it can be taken: the first of several needs `memory`
+    /// for the whole message.
+    pub(super) fn make_room(&mut self, part: &Part, memory: Option<&Budget>) -> bool {
+        if !part.is_first {
+            return true;
+        }
+        self.clear();
+        if part.is_last {
+            return true;
+        }
+        let length = part.message_length as usize;
+        let Some(reservation) = memory.and_then(|it| it.take(length).ok()) else { return false };
+        self.reservation = Some(reservation);
+        self.content.reserve_exact(length);
+        self.begun = Some((part.service, part.trace, part.message_length));
+        true
+    }
+
+    /// Adds the fragment that [`Assembly::make_room`] has prepared for, and returns the message if it is
+    /// complete. A fragment that does not continue the incomplete message discards it: the sender is faulty.
+    pub(super) fn take(&mut self, part: Part) -> Option<Incoming> {
         let (service, trace) = (part.service, part.trace);
-        if part.is_first {
-            self.clear();
-            if part.is_last {
-                let content = part.content;
-                return Some(Incoming { service, trace, content, is_assembled: false });
-            }
-            let length = part.message_length as usize;
-            self.reservation = Some(memory.take(length).ok()?);
-            self.content.reserve_exact(length);
-            self.begun = Some((service, trace, part.message_length));
+        if part.is_first && part.is_last {
+            return Some(Incoming { service, trace, content: part.content, is_assembled: false });
         }
         let continues = self.begun == Some((service, trace, part.message_length))
             && self.content.len() == part.offset as usize;
@@ -81,8 +98,8 @@ impl Assembly {
         })
     }
 
-    /// Discards the incomplete message.
-    pub(super) fn clear(&mut self) {
-        *self = Assembly::default();
+    /// Discards the incomplete message. Returns whether there was one.
+    pub(super) fn clear(&mut self) -> bool {
+        core::mem::take(self).begun.is_some()
     }
 }

@@ -4,11 +4,10 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
 use base::{Budget, Duration, Instant, Reservation};
-use bytes::Bytes;
-use wire::{FrameError, ServiceId, TraceContext};
+use wire::FrameError;
 
-use super::SendError;
 use super::assembly::{Assembly, Incoming, Part};
+use super::outbox::{Outbox, Outgoing};
 use super::rtt::Rtt;
 use super::window::{self, Window};
 
@@ -25,21 +24,6 @@ const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(25);
 const ACKNOWLEDGE_EVERY: u32 = window::FRAMES_MIN as u32;
 /// On a LAN, even a delayed acknowledgement arrives within this time.
 pub(super) const NEAR_ACKNOWLEDGED_WITHIN: Duration = Duration::from_millis(35);
-/// Maximum number of queued messages.
-const QUEUE_MAX_MESSAGES: usize = 512;
-/// Maximum size of queued messages; a single larger one is accepted if the queue is empty.
-const QUEUE_MAX_BYTES: usize = 4 * 1024 * 1024;
-
-/// An outgoing message.
-#[derive(Debug)]
-pub(super) struct Outgoing {
-    pub(super) service: ServiceId,
-    pub(super) trace: TraceContext,
-    pub(super) content: Bytes,
-    /// Memory reservation of a long message until all of it is acknowledged; shared by all links that send
-    /// the message.
-    pub(super) reservation: Option<Arc<Reservation>>,
-}
 
 /// An unacknowledged frame.
 #[derive(Debug)]
@@ -64,10 +48,6 @@ pub(super) enum Payload {
 /// The sending side of a lane.
 #[derive(Debug)]
 struct Sending {
-    queue: VecDeque<Outgoing>,
-    queued_bytes: usize,
-    /// Number of bytes already sent of the first message in the queue.
-    offset: usize,
     next_sequence: u32,
     /// Consecutive frames; the last one has the sequence number `next_sequence - 1`.
     in_flight: VecDeque<InFlight>,
@@ -82,7 +62,8 @@ struct Sending {
 #[derive(Debug, Default)]
 struct Receiving {
     wanted: u32,
-    /// Frames that arrived before the next expected one. Invariant: at most `EARLY_MAX`, all after `wanted`.
+    /// Frames that arrived before their turn, up to `EARLY_MAX` after `wanted`. That one is among them while
+    /// it waits for memory.
     early: BTreeMap<u32, Part>,
     assembly: Assembly,
     /// Number of frames since the last acknowledgement.
@@ -94,6 +75,7 @@ struct Receiving {
 /// One lane of a link.
 #[derive(Debug)]
 pub(super) struct LaneState {
+    pub(super) outbox: Outbox,
     sending: Sending,
     receiving: Receiving,
     pub(super) resent: u64,
@@ -103,9 +85,6 @@ pub(super) struct LaneState {
 impl LaneState {
     pub(super) fn new() -> LaneState {
         let sending = Sending {
-            queue: VecDeque::new(),
-            queued_bytes: 0,
-            offset: 0,
             next_sequence: 0,
             in_flight: VecDeque::new(),
             lost: 0,
@@ -113,32 +92,13 @@ impl LaneState {
             deadline: None,
         };
         let receiving = Receiving::default();
-        LaneState { sending, receiving, resent: 0, duplicates: 0 }
-    }
-
-    /// Queues an outgoing message.
-    pub(super) fn enqueue(&mut self, message: Outgoing) -> Result<(), SendError> {
-        let sending = &mut self.sending;
-        let bytes = sending.queued_bytes + message.content.len();
-        let is_full = sending.queue.len() >= QUEUE_MAX_MESSAGES || bytes > QUEUE_MAX_BYTES;
-        if is_full && !sending.queue.is_empty() {
-            return Err(SendError::QueueFull);
-        }
-        sending.queued_bytes = bytes;
-        sending.queue.push_back(message);
-        Ok(())
-    }
-
-    /// Size of the queued messages.
-    pub(super) fn queued_bytes(&self) -> usize {
-        self.sending.queued_bytes
+        LaneState { outbox: Outbox::default(), sending, receiving, resent: 0, duplicates: 0 }
     }
 
     /// Whether there is a frame to send.
     pub(super) fn has_frame(&self, now: Instant) -> bool {
         let sending = &self.sending;
-        let has_new =
-            !sending.queue.is_empty() && sending.in_flight.len() < sending.window.frames();
+        let has_new = !self.outbox.is_empty() && sending.in_flight.len() < sending.window.frames();
         has_new || sending.lost > 0 || self.must_acknowledge(now)
     }
 
@@ -170,7 +130,7 @@ impl LaneState {
             });
         }
         if self.sending.in_flight.len() < self.sending.window.frames()
-            && let Some((part, reservation)) = self.sending.cut(content_max)
+            && let Some((part, reservation)) = self.outbox.cut(content_max)
         {
             let sequence = self.sending.next_sequence;
             self.sending.next_sequence = sequence.wrapping_add(1);
@@ -256,9 +216,9 @@ impl LaneState {
         &mut self,
         sequence: u32,
         part: Part,
-        memory: &Budget,
+        memory: Option<&Budget>,
         now: Instant,
-        mut deliver: impl FnMut(Incoming),
+        deliver: impl FnMut(Incoming),
     ) -> Result<(), FrameError> {
         Assembly::check(&part)?;
         let receiving = &mut self.receiving;
@@ -275,19 +235,25 @@ impl LaneState {
             receiving.acknowledge_now = true;
             return Ok(());
         }
-        let had_gap = !receiving.early.is_empty();
-        let mut next = Some(part);
-        while let Some(part) = next {
-            if let Some(message) = receiving.assembly.take(part, memory) {
-                deliver(message);
-            }
-            receiving.wanted = receiving.wanted.wrapping_add(1);
-            receiving.unacknowledged += 1;
-            next = receiving.early.remove(&receiving.wanted);
-        }
-        receiving.acknowledge_now |= had_gap || receiving.unacknowledged >= ACKNOWLEDGE_EVERY;
-        receiving.acknowledge_at.get_or_insert(now + ACKNOWLEDGE_AFTER);
+        receiving.acknowledge_now |= !receiving.early.is_empty();
+        receiving.early.remove(&sequence);
+        receiving.advance(part, memory, now, deliver);
         Ok(())
+    }
+
+    /// Whether the next message waits for memory. Its frames are not acknowledged, so the sender waits too.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.receiving.early.contains_key(&self.receiving.wanted)
+    }
+
+    /// Continues with a message that waits for memory, if there is some.
+    pub(super) fn resume(&mut self, memory: &Budget, now: Instant, deliver: impl FnMut(Incoming)) {
+        let receiving = &mut self.receiving;
+        let wanted = receiving.wanted;
+        if let Some(part) = receiving.early.remove(&wanted) {
+            receiving.advance(part, Some(memory), now, deliver);
+            receiving.acknowledge_now |= receiving.wanted != wanted;
+        }
     }
 
     /// The content of the first unacknowledged frame in bytes, if it was repeated and is lost again; else 0.
@@ -334,30 +300,13 @@ impl LaneState {
     /// lost frames and partially sent messages.
     pub(super) fn restart_sending(&mut self) -> u64 {
         let sending = &mut self.sending;
-        let mut lost = sending.in_flight.len() as u64;
+        let lost = sending.in_flight.len() as u64 + u64::from(self.outbox.drop_begun());
         sending.in_flight.clear();
         sending.lost = 0;
-        if sending.offset > 0 {
-            sending.offset = 0;
-            lost += 1;
-            if let Some(message) = sending.queue.pop_front() {
-                sending.queued_bytes -= message.content.len();
-            }
-        }
         sending.next_sequence = 0;
         sending.window = Window::new();
         sending.deadline = None;
         lost
-    }
-
-    /// Drops the queued messages, and returns their number.
-    pub(super) fn drop_queue(&mut self) -> u64 {
-        let sending = &mut self.sending;
-        let dropped = sending.queue.len() as u64;
-        sending.queue.clear();
-        sending.queued_bytes = 0;
-        sending.offset = 0;
-        dropped
     }
 
     /// The peer has started a new stream.
@@ -365,34 +314,55 @@ impl LaneState {
         self.receiving = Receiving { acknowledge_now: true, ..Receiving::default() };
     }
 
-    /// Discards an incomplete message; its remaining fragments are ignored.
-    pub(super) fn forget_begun(&mut self) {
-        self.receiving.assembly.clear();
+    /// Discards an incomplete message, whose remaining fragments are ignored. Returns whether there was one.
+    pub(super) fn forget_begun(&mut self) -> bool {
+        self.receiving.assembly.clear()
     }
 
     pub(super) fn in_flight(&self) -> usize {
         self.sending.in_flight.len()
     }
 
-    pub(super) fn queued(&self) -> usize {
-        self.sending.queue.len()
-    }
-
     pub(super) fn check_invariants(&self) {
         let sending = &self.sending;
-        let bytes: usize = sending.queue.iter().map(|message| message.content.len()).sum();
-        assert_eq!(bytes, sending.queued_bytes);
+        self.outbox.check_invariants();
         assert!(sending.in_flight.len() <= window::FRAMES_MAX);
         let lost = sending.in_flight.iter().filter(|frame| frame.is_lost).count();
         assert_eq!(lost, sending.lost, "what is lost is sent again");
-        assert!(sending.queue.front().is_none_or(|message| sending.offset < message.content.len()));
         assert!(
             sending.deadline.is_some() || sending.in_flight.is_empty(),
             "frames are consecutive"
         );
         let wanted = self.receiving.wanted;
-        let is_early = |sequence: &u32| (1..=32).contains(&sequence.wrapping_sub(wanted));
+        let is_early = |sequence: &u32| (0..=32).contains(&sequence.wrapping_sub(wanted));
         assert!(self.receiving.early.keys().all(is_early));
+    }
+}
+
+impl Receiving {
+    /// Takes the wanted frame and the early ones that follow it, as far as `memory` allows.
+    fn advance(
+        &mut self,
+        wanted: Part,
+        memory: Option<&Budget>,
+        now: Instant,
+        mut deliver: impl FnMut(Incoming),
+    ) {
+        let mut next = Some(wanted);
+        while let Some(part) = next {
+            if !self.assembly.make_room(&part, memory) {
+                self.early.insert(self.wanted, part);
+                return;
+            }
+            if let Some(message) = self.assembly.take(part) {
+                deliver(message);
+            }
+            self.wanted = self.wanted.wrapping_add(1);
+            self.unacknowledged += 1;
+            self.acknowledge_now |= self.unacknowledged >= ACKNOWLEDGE_EVERY;
+            self.acknowledge_at.get_or_insert(now + ACKNOWLEDGE_AFTER);
+            next = self.early.remove(&self.wanted);
+        }
     }
 }
 
@@ -400,30 +370,6 @@ impl Sending {
     /// The sequence number of the first unacknowledged frame.
     fn first(&self) -> u32 {
         self.next_sequence.wrapping_sub(self.in_flight.len() as u32)
-    }
-
-    /// Takes the next fragment from the queue. The last one comes with the message's reservation.
-    fn cut(&mut self, content_max: usize) -> Option<(Part, Option<Arc<Reservation>>)> {
-        let message = self.queue.front()?;
-        let (start, length) = (self.offset, message.content.len());
-        let end = length.min(start + content_max);
-        let part = Part {
-            service: message.service,
-            trace: message.trace,
-            is_first: start == 0,
-            is_last: end == length,
-            message_length: length as u32,
-            offset: start as u32,
-            content: message.content.slice(start..end),
-        };
-        self.offset = end;
-        if !part.is_last {
-            return Some((part, None));
-        }
-        self.offset = 0;
-        self.queued_bytes -= length;
-        let reservation = self.queue.pop_front().and_then(|message| message.reservation);
-        Some((part, reservation))
     }
 
     fn count_lost(&mut self) {

@@ -1,10 +1,13 @@
 //! Memory budgets of the links: one half for outgoing messages and one half for reassembly, so that neither
 //! direction can block the other.
 
+use alloc::collections::VecDeque;
 use alloc::sync::{Arc, Weak};
 
-use base::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
+use base::{Budget, BudgetStatus, Faults, Instant, NodeId, OutOfBudget, Reservation};
 use bytes::Bytes;
+
+use super::Links;
 
 /// Only larger messages reserve memory; the number of others is bounded.
 const SMALL_MAX_BYTES: usize = 1024;
@@ -13,7 +16,9 @@ const SMALL_MAX_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(super) struct Memory {
     sending: Budget,
-    pub(super) receiving: Budget,
+    receiving: Budget,
+    /// The peers whose next message waits for memory, in the order in which they get it.
+    waiting: VecDeque<NodeId>,
     /// The last message with a reservation, identified by its address: a leader sends the same message to one
     /// follower after another.
     last: (usize, Weak<Reservation>),
@@ -22,7 +27,26 @@ pub(super) struct Memory {
 impl Memory {
     pub(super) fn new(bytes: usize, faults: &Faults) -> Memory {
         let half = || Budget::with_faults(bytes / 2, faults);
-        Memory { sending: half(), receiving: half(), last: (0, Weak::new()) }
+        Memory {
+            sending: half(),
+            receiving: half(),
+            waiting: VecDeque::new(),
+            last: (0, Weak::new()),
+        }
+    }
+
+    /// The memory for a message that begins to arrive, unless earlier ones wait for it.
+    #[inline]
+    pub(super) fn offer(&self) -> Option<&Budget> {
+        self.waiting.is_empty().then_some(&self.receiving)
+    }
+
+    /// A message of this peer waits for memory.
+    #[cold]
+    pub(super) fn enlist(&mut self, peer: NodeId) {
+        if !self.waiting.contains(&peer) {
+            self.waiting.push_back(peer);
+        }
     }
 
     /// Reserves memory for an outgoing message; `None` if it is so small that it needs no reservation.
@@ -58,6 +82,25 @@ impl Memory {
             used: sending.used + receiving.used,
             peak: sending.peak + receiving.peak,
             refused: sending.refused + receiving.refused,
+        }
+    }
+}
+
+impl Links {
+    /// Gives the memory that has become free to the messages that have waited longest.
+    #[cold]
+    pub(super) fn resume_reassembly(&mut self, now: Instant) {
+        self.peers.values_mut().for_each(|peer| peer.forget_begun(now));
+        while let Some(&id) = self.memory.waiting.front() {
+            if let Some(peer) = self.peers.get_mut(&id) {
+                let is_served = peer.resume(&self.memory.receiving, now);
+                peer.deliver(id, &self.pool, &mut self.arrivals);
+                self.round_robin.wake(id);
+                if !is_served {
+                    return;
+                }
+            }
+            self.memory.waiting.pop_front();
         }
     }
 }

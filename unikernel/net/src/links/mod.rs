@@ -16,6 +16,7 @@
 
 mod admission;
 mod assembly;
+mod bundles;
 mod datagrams;
 mod disconnecting;
 mod distance;
@@ -24,6 +25,7 @@ pub(crate) mod frame;
 mod guests;
 mod lane;
 mod memory;
+mod outbox;
 mod path;
 mod peer;
 mod round_robin;
@@ -68,8 +70,8 @@ pub struct Config {
     pub nonce: u32,
     /// The MTU of the NIC. Links find out if the path to a peer has a smaller one.
     pub mtu: usize,
-    /// Memory for messages that are being sent or reassembled, in bytes. It must fit two of the largest
-    /// messages in each direction, or messages between busy nodes are lost.
+    /// Memory for messages that are being sent or reassembled, in bytes. It must fit the largest message
+    /// in each direction.
     pub memory_bytes: usize,
 }
 
@@ -272,7 +274,7 @@ impl Links {
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
         self.round_robin.wake(to);
         let reservation = self.memory.reserve(&content).map_err(|_| SendError::QueueFull)?;
-        peer.send(lane, lane::Outgoing { service, trace, content, reservation }, now)
+        peer.send(lane, outbox::Outgoing { service, trace, content, reservation }, now)
     }
 
     /// Sends a message that is neither acknowledged nor retransmitted. Use this for messages that are soon
@@ -292,13 +294,19 @@ impl Links {
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
         self.round_robin.wake(to);
-        peer.send_datagram(lane::Outgoing { service, trace, content, reservation: None });
+        peer.send_datagram(outbox::Outgoing { service, trace, content, reservation: None });
         Ok(())
     }
 
-    /// Size of the messages that are queued for a peer.
-    pub fn queued_bytes(&self, peer: NodeId) -> usize {
-        self.peers.get(&peer).map_or(0, Peer::queued_bytes)
+    /// Whether a service has at most `bytes_max` queued for a peer. If the peer is silent, the messages of all
+    /// services count.
+    pub fn has_room_for(&self, peer: NodeId, service: ServiceId, bytes_max: usize) -> bool {
+        self.peers.get(&peer).is_none_or(|peer| peer.has_room_for(service, bytes_max))
+    }
+
+    /// Counts a message for a peer that its sender has given up for lack of room.
+    pub fn count_dropped(&mut self, peer: NodeId) {
+        self.peers.get_mut(&peer).into_iter().for_each(|peer| peer.dropped += 1);
     }
 
     /// The state of the bulk lane to a peer, for senders that slow down instead of losing messages.
@@ -363,7 +371,7 @@ impl Links {
     ) -> Result<(), FrameError> {
         let repr = Repr::parse(packet)?;
         if !self.peers.contains_key(&source) {
-            let has_message = !matches!(repr.kind, Kind::Acknowledgement);
+            let has_message = !matches!(repr.kind, Kind::Acknowledgement { .. });
             if !has_message || !self.guests.admit(source, now) {
                 return Err(FrameError::Source);
             }
@@ -371,8 +379,8 @@ impl Links {
         }
         self.round_robin.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
-        let (refused, mtu) = (self.memory.receiving.status().refused, peer.mtu());
-        if let Err(refusal) = peer.handle(&repr, packet.content(), &self.memory.receiving, now) {
+        let mtu = peer.mtu();
+        if let Err(refusal) = peer.handle(&repr, packet.content(), self.memory.offer(), now) {
             self.salvage(&repr, packet.content());
             return Err(refusal);
         }
@@ -390,18 +398,12 @@ impl Links {
         if self.guests.contains(source) {
             self.guests.note_heard(source, now);
         }
-        let life = Life { epoch: repr.epoch, nonce: repr.nonce };
-        while let Some(incoming) = peer.poll_incoming() {
-            if incoming.is_assembled {
-                self.pool.count_copied(incoming.content.len());
-            }
-            let (service, trace, content) = (incoming.service, incoming.trace, incoming.content);
-            let message = Message { from: source, life, service, trace, content };
-            self.arrivals.push_back(Arrival::Message(message));
+        peer.deliver(source, &self.pool, &mut self.arrivals);
+        if peer.lacks_memory() {
+            self.memory.enlist(source);
         }
-        if self.memory.receiving.status().refused > refused {
-            self.peers.values_mut().for_each(|peer| peer.forget_begun(now));
-            self.wake_all();
+        if self.memory.offer().is_none() {
+            self.resume_reassembly(now);
         }
         Ok(())
     }

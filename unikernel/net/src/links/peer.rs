@@ -4,15 +4,17 @@ use alloc::collections::VecDeque;
 
 use base::{Budget, Duration, Instant, NodeId};
 use bytes::Bytes;
+use pool::Pool;
 use wire::{FrameError, Kind, Lane, Repr, ServiceId, TraceContext};
 
 use super::assembly::{Incoming, Part};
-use super::datagrams::{self, Datagrams};
+use super::datagrams::Datagrams;
 use super::distance::Distance;
-use super::lane::{self, LaneState, Outgoing, Payload};
+use super::lane::{self, LaneState, Payload};
+use super::outbox::Outgoing;
 use super::path::Path;
 use super::rtt::Rtt;
-use super::{Backlog, Config, PeerStatus, SendError, Volume};
+use super::{Arrival, Backlog, Config, Message, PeerStatus, SendError, Volume, bundles};
 
 /// A peer is considered silent after this many consecutive timeouts: its queue is dropped.
 const SILENT_AFTER: u32 = 8;
@@ -69,7 +71,7 @@ pub(super) struct Peer {
     pub(super) distance: Distance,
     incoming: VecDeque<Incoming>,
     heard: Option<Instant>,
-    dropped: u64,
+    pub(super) dropped: u64,
     twins: u64,
     pub(super) sent: Volume,
     pub(super) received: Volume,
@@ -107,21 +109,32 @@ impl Peer {
     ) -> Result<(), SendError> {
         self.path.reconsider(message.content.len(), now);
         match lane {
-            Lane::Urgent => self.urgent.enqueue(message),
-            Lane::Bulk => self.bulk.enqueue(message),
+            Lane::Urgent => self.urgent.outbox.push(message),
+            Lane::Bulk => self.bulk.outbox.push(message),
         }
     }
 
-    pub(super) fn queued_bytes(&self) -> usize {
-        self.urgent.queued_bytes() + self.bulk.queued_bytes()
+    /// Whether less than `bytes_max` is queued, or at least of this service while the peer answers.
+    pub(super) fn has_room_for(&self, service: ServiceId, bytes_max: usize) -> bool {
+        let own = || self.urgent.outbox.bytes_of(service) + self.bulk.outbox.bytes_of(service);
+        let all = self.urgent.outbox.bytes() + self.bulk.outbox.bytes();
+        all <= bytes_max || !self.is_silent() && own() <= bytes_max
+    }
+
+    fn is_silent(&self) -> bool {
+        self.is_muted || self.rtt.backoff() >= AWAITED_FOR
+    }
+
+    fn bundle_in_lanes(&mut self, may_bundle: bool) {
+        (self.urgent.outbox.may_bundle, self.bulk.outbox.may_bundle) = (may_bundle, may_bundle);
     }
 
     pub(super) fn backlog(&self) -> Backlog {
         Backlog {
-            messages: self.bulk.queued(),
-            bytes: self.bulk.queued_bytes(),
-            is_idle: self.bulk.queued() + self.bulk.in_flight() == 0,
-            is_silent: self.is_muted || self.rtt.backoff() >= AWAITED_FOR,
+            messages: self.bulk.outbox.len(),
+            bytes: self.bulk.outbox.bytes(),
+            is_idle: self.bulk.outbox.len() + self.bulk.in_flight() == 0,
+            is_silent: self.is_silent(),
             stream: self.stream,
             epoch: self.identity.map(|(life, _)| life.epoch),
         }
@@ -143,6 +156,7 @@ impl Peer {
     fn turn_to(&mut self, life: Life) {
         self.identity = Some((life, 0));
         self.datagrams.may_bundle = false;
+        self.bundle_in_lanes(false);
         self.start_over();
     }
 
@@ -161,16 +175,12 @@ impl Peer {
         self.dropped += u64::from(self.datagrams.push(message));
     }
 
-    pub(super) fn poll_incoming(&mut self) -> Option<Incoming> {
-        self.incoming.pop_front()
-    }
-
-    /// Handles a frame of the peer. Messages are reassembled in `memory`.
+    /// Handles a frame of the peer. Messages are reassembled in `memory`, or wait for it.
     pub(super) fn handle(
         &mut self,
         repr: &Repr,
         content: &[u8],
-        memory: &Budget,
+        memory: Option<&Budget>,
         now: Instant,
     ) -> Result<(), FrameError> {
         let own = self.own_life;
@@ -203,7 +213,10 @@ impl Peer {
             self.distance.doubt(now);
         }
         match repr.kind {
-            Kind::Acknowledgement => Ok(()),
+            Kind::Acknowledgement { reads_bundles } => {
+                self.bundle_in_lanes(reads_bundles);
+                Ok(())
+            }
             Kind::Datagram { service: ServiceId::PROBE, .. } => {
                 if self.distance.handle(content, now) {
                     self.rtt.distance = self.distance.round_trip();
@@ -214,15 +227,51 @@ impl Peer {
             }
             Kind::Datagram { service, trace, reads_bundles } => {
                 self.datagrams.may_bundle = reads_bundles;
-                datagrams::unpack(service, trace, content, &mut self.incoming)
+                let message = Incoming::whole(service, trace, Bytes::copy_from_slice(content));
+                bundles::unpack(message, &mut self.incoming)
             }
             Kind::Data { service, sequence, is_first, is_last, message_length, offset, trace } => {
                 let content = Bytes::copy_from_slice(content);
                 let part =
                     Part { service, trace, is_first, is_last, message_length, offset, content };
-                let incoming = &mut self.incoming;
-                lane.handle_part(sequence, part, memory, now, |message| incoming.push_back(message))
+                let mut unpacked = Ok(());
+                let deliver = |it| unpacked = unpacked.and(bundles::unpack(it, &mut self.incoming));
+                lane.handle_part(sequence, part, memory, now, deliver).and(unpacked)
             }
+        }
+    }
+
+    /// Whether an incoming message waits for memory.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.urgent.lacks_memory() || self.bulk.lacks_memory()
+    }
+
+    /// Continues with the messages that wait for memory. Returns whether none is left.
+    pub(super) fn resume(&mut self, memory: &Budget, now: Instant) -> bool {
+        for lane in [&mut self.urgent, &mut self.bulk] {
+            lane.resume(memory, now, |it| {
+                self.dropped += u64::from(bundles::unpack(it, &mut self.incoming).is_err());
+            });
+        }
+        !self.lacks_memory()
+    }
+
+    /// Moves the complete messages to `arrivals`. `id` is that of the peer.
+    pub(super) fn deliver(&mut self, id: NodeId, pool: &Pool, arrivals: &mut VecDeque<Arrival>) {
+        let Some((life, _)) = self.identity else { return };
+        while let Some(Incoming { service, trace, content, is_assembled }) =
+            self.incoming.pop_front()
+        {
+            if is_assembled {
+                pool.count_copied(content.len());
+            }
+            arrivals.push_back(Arrival::Message(Message {
+                from: id,
+                life,
+                service,
+                trace,
+                content,
+            }));
         }
     }
 
@@ -259,6 +308,7 @@ impl Peer {
         if life.epoch > known.epoch {
             // The peer has restarted, perhaps as an older version, and does not know the outgoing stream.
             self.datagrams.may_bundle = false;
+            self.bundle_in_lanes(false);
             self.start_over();
         }
         Ok(())
@@ -267,8 +317,8 @@ impl Peer {
     /// Discards incomplete messages if the peer has been silent for too long.
     pub(super) fn forget_begun(&mut self, now: Instant) {
         if self.heard.is_none_or(|heard| now.since(heard) > BEGUN_SILENT_MAX) {
-            self.urgent.forget_begun();
-            self.bulk.forget_begun();
+            self.dropped += u64::from(self.urgent.forget_begun());
+            self.dropped += u64::from(self.bulk.forget_begun());
         }
     }
 
@@ -330,7 +380,9 @@ impl Peer {
         let unknown = (Life { epoch: 0, nonce: 0 }, 0);
         let (peer, acknowledged_stream) = self.identity.unwrap_or(unknown);
         let (kind, content) = match next {
-            Payload::Acknowledgement => (Kind::Acknowledgement, Bytes::new()),
+            Payload::Acknowledgement => {
+                (Kind::Acknowledgement { reads_bundles: true }, Bytes::new())
+            }
             Payload::Datagram(Outgoing { service, trace, content, .. }) => {
                 (Kind::Datagram { service, trace, reads_bundles: true }, content)
             }
@@ -390,7 +442,7 @@ impl Peer {
             self.path.suspect(self.urgent.lost_again_bytes().max(self.bulk.lost_again_bytes()));
         }
         if was_late && self.rtt.backoff() >= SILENT_AFTER {
-            self.dropped += self.urgent.drop_queue() + self.bulk.drop_queue();
+            self.dropped += self.urgent.outbox.clear() + self.bulk.outbox.clear();
             self.start_over();
         }
     }
@@ -412,7 +464,7 @@ impl Peer {
             silent: self.heard.map(|heard| now.since(heard)),
             rtt: self.rtt.smoothed(),
             in_flight: self.urgent.in_flight() + self.bulk.in_flight(),
-            queued: self.urgent.queued() + self.bulk.queued(),
+            queued: self.urgent.outbox.len() + self.bulk.outbox.len(),
             resent: self.urgent.resent + self.bulk.resent,
             duplicates: self.urgent.duplicates + self.bulk.duplicates,
             dropped: self.dropped,

@@ -120,7 +120,7 @@ impl Links {
         let (repr, content) = peer.next_frame(&self.config, id, now)?;
         let urgency = match (repr.kind, repr.lane) {
             (Kind::Datagram { .. }, _) => Urgency::Datagram,
-            (Kind::Acknowledgement, _) => Urgency::Acknowledgement,
+            (Kind::Acknowledgement { .. }, _) => Urgency::Acknowledgement,
             (Kind::Data { .. }, Lane::Urgent) => Urgency::Urgent,
             (Kind::Data { .. }, Lane::Bulk) => Urgency::Bulk,
         };

@@ -41,7 +41,7 @@ pub struct PeerStatus {
     pub duplicates: u64,
     /// Frames from another machine with the peer's ID and number of starts.
     pub twins: u64,
-    /// Frames and messages that were dropped because the link was reset or the peer was silent.
+    /// Frames and messages that were dropped because the link was reset or full, or the peer was silent.
     pub dropped: u64,
     /// Transmitted frames.
     pub sent: Volume,

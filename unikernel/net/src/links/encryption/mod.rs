@@ -306,7 +306,7 @@ impl Links {
         let it = self.encryption.as_deref_mut().expect("the node has a key");
         let channel = it.channels.get_mut(&repr.destination).expect("each link has a channel");
         channel.seal(&it.own, frame::fill(&mut frame, repr, content, TRAILER_BYTES));
-        if matches!(repr.kind, Kind::Acknowledgement) {
+        if matches!(repr.kind, Kind::Acknowledgement { .. }) {
             channel.expect_no_answer();
         }
         frame

@@ -1,5 +1,7 @@
 //! Links over wires that lose, duplicate, reorder and corrupt frames.
 
+mod paths;
+
 use std::collections::BTreeMap;
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng, limits};
@@ -169,6 +171,23 @@ fn messages_arrive_once_and_in_order_whatever_the_wire_does() {
 }
 
 #[test]
+fn senders_take_turns_when_the_memory_for_reassembly_is_short() {
+    for seed in 0..4 {
+        let mut network = Network::new(12, seed);
+        network.loss = seed % 2 * 10;
+        for (number, from) in (0..3).flat_map(|number| (2..=12).map(move |from| (number, from))) {
+            network.send(from, 1, Lane::Bulk, content(number, 1_000_000)).unwrap();
+        }
+        network.run(Duration::from_secs(20));
+        assert!(network.nodes[&node(1)].0.memory().refused > 0, "the memory was short");
+        for from in (2..=12).map(node) {
+            let own = network.received[&node(1)].iter().filter(|it| it.from == from);
+            assert_eq!(numbers(&Vec::from_iter(own.cloned())), [0, 1, 2], "seed {seed}, {from}");
+        }
+    }
+}
+
+#[test]
 fn urgent_messages_do_not_wait_for_bulk() {
     let mut network = Network::new(2, 1);
     for number in 0..3 {
@@ -233,6 +252,30 @@ fn a_window_that_is_only_late_is_not_sent_again() {
     network.run(Duration::from_secs(1));
     assert_eq!(network.received[&node(2)].len(), 92);
     assert!(network.frames - frames <= 4, "only acknowledgements");
+}
+
+#[test]
+fn short_messages_that_wait_share_frames() {
+    let mut network = with_open_window();
+    let frames = network.frames;
+    (60..560).for_each(|number| network.send(1, 2, Lane::Urgent, content(number, 70)).unwrap());
+    network.run(Duration::from_secs(1));
+    assert_eq!(numbers(&network.received[&node(2)]), (0..560).collect::<Vec<_>>());
+    assert!(network.frames - frames < 120, "{} frames", network.frames - frames);
+}
+
+#[test]
+fn the_backlog_of_one_service_leaves_room_for_another_while_the_peer_answers() {
+    let mut network = with_open_window();
+    network.send(1, 2, Lane::Bulk, content(0, 1_000_000)).unwrap();
+    let room = |network: &Network| {
+        let links = &network.nodes[&node(1)].0;
+        [ServiceId::RAFT, ServiceId::BFT].map(|it| links.has_room_for(node(2), it, 100_000))
+    };
+    assert_eq!(room(&network), [false, true]);
+    network.loss = 1000;
+    network.run(Duration::from_millis(700));
+    assert_eq!(room(&network), [false, false]);
 }
 
 #[test]
@@ -416,77 +459,4 @@ fn thirty_two_nodes_talk_to_each_other() {
     }
     network.run(Duration::from_secs(2));
     assert!((1..=32).all(|id| network.received[&node(id)].len() == 31));
-}
-
-impl Network {
-    /// The changes that node 1 has reported.
-    fn mtus(&mut self) -> Vec<usize> {
-        let (links, _) = self.nodes.get_mut(&node(1)).unwrap();
-        std::iter::from_fn(|| links.poll_mtu()).map(|(_, mtu)| mtu).collect()
-    }
-
-    /// Sends a long message every 100 ms, until one arrives. Returns how long that has taken.
-    fn time_to_deliver(&mut self) -> Duration {
-        let start = self.now;
-        self.received.clear();
-        while self.received.is_empty() {
-            assert!(self.now.since(start) < Duration::from_secs(30), "nothing arrives");
-            self.send(1, 2, Lane::Bulk, content(7, 3000)).unwrap();
-            self.run(Duration::from_millis(100));
-        }
-        assert!(self.received[&node(2)].iter().all(|it| it.content == content(7, 3000)));
-        self.now.since(start)
-    }
-}
-
-#[test]
-fn every_smaller_mtu_is_found_within_a_second() {
-    for mtu in 576..1500 {
-        let mut network = Network { mtu, ..Network::new(2, 1) };
-        assert!(network.time_to_deliver() < Duration::from_secs(1), "{mtu}");
-        network.run(Duration::from_secs(1));
-        assert_eq!(network.mtus(), [mtu]);
-        assert_eq!(network.nodes[&node(1)].0.poll_timeout(), None, "the link rests");
-    }
-}
-
-#[test]
-fn a_smaller_mtu_is_found_in_spite_of_losses() {
-    for seed in 0..200 {
-        let mut network = Network { mtu: 1400, loss: 200, ..Network::new(2, seed) };
-        network.time_to_deliver();
-        assert!(matches!(network.mtus()[..], [1390..=1400]), "seed {seed}");
-    }
-}
-
-#[test]
-fn a_path_is_followed_down_at_once_and_up_after_ten_minutes() {
-    let mut network = Network::new(2, 1);
-    let steps: [(_, _, &[usize]); 5] = [
-        (1500, 0, &[]),
-        (1400, 0, &[1400]),
-        (1300, 0, &[1300]),
-        (1500, 590, &[]),
-        (1500, 10, &[1500]),
-    ];
-    for (mtu, seconds, reported) in steps {
-        network.mtu = mtu;
-        network.run(Duration::from_secs(seconds));
-        network.time_to_deliver();
-        network.run(Duration::from_secs(1));
-        assert_eq!(network.mtus(), reported);
-    }
-}
-
-#[test]
-fn a_peer_that_is_gone_or_old_says_nothing_about_the_path() {
-    for (loss, drops_probes) in [(1000, false), (300, true)] {
-        let mut network = Network { loss, drops_probes, ..Network::new(2, 1) };
-        for number in 0..50 {
-            network.send(1, 2, Lane::Bulk, content(number, 3000)).unwrap();
-            network.run(Duration::from_millis(200));
-        }
-        network.run(Duration::from_secs(10));
-        assert_eq!((network.mtus(), network.nodes[&node(1)].0.poll_timeout()), (vec![], None));
-    }
 }
