@@ -110,7 +110,7 @@ fn a_forwarded_write_is_executed_once_however_often_it_is_sent() {
 
 #[test]
 fn large_writes_are_repeated_later_but_in_time() {
-    for (kib, count, after_ms) in [(100, 1, 350), (100, 5, 750), (1_024, 2, 1_250)] {
+    for (kib, count, after_ms) in [(100, 1, 350), (100, 2, 450), (1_024, 1, 1_250)] {
         let (_, mut follower, now) = nodes();
         for number in 0..count {
             let (ticket, deadline) = (Ticket { stream: 's', number }, now + Duration::from_secs(3));

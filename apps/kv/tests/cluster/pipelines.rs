@@ -51,10 +51,11 @@ fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
     assert_eq!([&replies[0], &replies[2], &replies[3]], ["Ok", "Ok", "2"]);
 }
 
-/// A command's time limit starts when it is accepted, so it must not queue behind megabytes.
+/// A command's time limit starts when it is accepted, so it must not queue behind megabytes. Until the
+/// cluster has shown that it is faster, 128 KiB start, and one more command waits.
 #[test]
 fn large_writes_wait_in_the_connection() {
-    for (kib, at_once) in [(100, 6), (511, 2), (512, 1), (1_024, 1)] {
+    for (kib, at_once) in [(100, 3), (511, 2), (512, 1), (1_024, 1)] {
         let (mut cluster, set) = (settled(), format!("SET k {}", "v".repeat(kib * 1024)));
         let accepted = (0..30).take_while(|_| cluster.submit(2, 1, &set)).count();
         assert_eq!(accepted, at_once, "{kib} KiB");

@@ -258,18 +258,18 @@ fn the_writes_of_a_node_at_their_limit() {
 #[test]
 fn the_bytes_of_writes_under_way_at_their_limit() {
     let mut cluster = led(1);
-    cluster.faults.commit_lag = 100;
-    let value = "v".repeat(limits::VALUE_MAX_BYTES);
-    for client in 10..20 {
-        cluster.open(1, client);
-        assert!(cluster.submit(1, client, &format!("SET k {value}")));
-    }
-    let status = cluster.node(1).service.status();
+    let set = format!("SET k {}", "v".repeat(limits::VALUE_MAX_BYTES));
     let longest = limits::VALUE_MAX_BYTES + 1024;
-    assert_eq!(status.writes, limits::KV_WRITES_IN_FLIGHT_MAX_BYTES / longest);
-    cluster.faults.commit_lag = 0;
-    cluster.run(20);
-    assert!((10..20).all(|client| cluster.reply(1, client) == Some(Reply::Ok)));
+    (10..20).for_each(|client| cluster.open(1, client));
+    // The limit is only reached after the cluster has committed that much at once.
+    for under_way in [1, limits::KV_WRITES_IN_FLIGHT_MAX_BYTES / longest] {
+        cluster.faults.commit_lag = 100;
+        assert!((10..20).all(|client| cluster.submit(1, client, &set)));
+        assert_eq!(cluster.node(1).service.status().writes, under_way);
+        cluster.faults.commit_lag = 0;
+        cluster.run(20);
+        assert!((10..20).all(|client| cluster.reply(1, client) == Some(Reply::Ok)));
+    }
 }
 
 #[test]
