@@ -60,10 +60,12 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
 /// The maximum number of nodes, then with failed nodes, then with failing primaries.
 fn many(plan: &Plan, figures: &mut Figures) -> Result<()> {
     let (large, _) = machines::timed_start(LARGE)?;
-    let spans = self::spans(&large, [2, 3, 4], plan.entries)?;
-    figures.add("ledger_32_p50_ms", median(&spans), "ms").at_most(300.0);
-    figures.add("ledger_32_p95_ms", percentile(&spans, 95.0), "ms").at_most(300.0);
-    figures.add("ledger_32_p99_ms", percentile(&spans, 99.0), "ms").at_most(450.0);
+    let spans = timed_appends(connect(&large, [2, 3, 4])?, plan.entries)?;
+    figures.condition("first entries of 32 nodes, ms", listed(&spans[..12]));
+    figures.add("ledger_32_p50_ms", median(&spans), "ms").at_most(150.0);
+    figures.add("ledger_32_p95_ms", percentile(&spans, 95.0), "ms").at_most(250.0);
+    figures.add("ledger_32_p99_ms", percentile(&spans, 99.0), "ms").at_most(400.0);
+    figures.add("ledger_32_max_ms", percentile(&spans, 100.0), "ms").at_most(400.0);
     launch::kill_nodes(KILLED)?;
     figures.add("ledger_32_less_8_first_ms", first_again(&large, 2)?, "ms");
     let spans = self::spans(&large, [2, 3, 4], plan.entries)?;
@@ -158,13 +160,21 @@ fn first_again(cluster: &Testbed, node: u16) -> Result<f64> {
 /// The latency of single entries, up to the answer with the certificate, in milliseconds. The first ones are
 /// not counted, because QEMU translates the code then.
 pub(super) fn spans(cluster: &Testbed, nodes: [u16; 3], entries: usize) -> Result<Vec<f64>> {
-    let nodes = nodes.map(|node| cluster.redis(node));
-    let mut nodes = nodes.into_iter().collect::<Result<Vec<_>>>()?;
+    let mut nodes = connect(cluster, nodes)?;
     for node in &mut nodes {
         wait::poll("a first entry", Duration::from_secs(20), Duration::from_millis(50), || {
             Ok(append(node).inspect_err(|error| eprintln!("while warming up: {error:#}")).is_ok())
         })?;
     }
+    timed_appends(nodes, entries)
+}
+
+fn connect(cluster: &Testbed, nodes: [u16; 3]) -> Result<Vec<Connection>> {
+    nodes.into_iter().map(|node| cluster.redis(node)).collect()
+}
+
+/// Appends through the connections in turn. Returns the latency of each entry, in milliseconds.
+fn timed_appends(mut nodes: Vec<Connection>, entries: usize) -> Result<Vec<f64>> {
     let mut spans = Vec::new();
     for at in 0..entries {
         interrupt::check()?;
