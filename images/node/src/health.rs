@@ -129,6 +129,8 @@ pub(crate) struct Facts {
     pub(crate) commit: LogIndex,
     pub(crate) applied: LogIndex,
     pub(crate) pace: Pace,
+    /// To the farthest member; zero on a LAN.
+    pub(crate) round_trip: Duration,
     pub(crate) damage: DamageStatus,
     /// Whether the state has no memory for the next entry, or the next part of a snapshot.
     pub(crate) lacks_memory: bool,
@@ -240,7 +242,8 @@ impl Monitor {
             let since = *self.leaderless_since.get_or_insert(now);
             // In a later term, another node has taken over.
             self.has_resigned |= last.is_leader && last.term == facts.term;
-            self.is_connected &= !self.has_resigned && now.since(since) < ELECTION_WITHIN;
+            let within = ELECTION_WITHIN + facts.round_trip.times(limits::ANSWER_ROUND_TRIPS);
+            self.is_connected &= !self.has_resigned && now.since(since) < within;
         } else {
             (self.leaderless_since, self.has_resigned) = (None, false);
             let probes = facts.pace.probes;

@@ -6,12 +6,12 @@
 
 use alloc::vec::Vec;
 
-use base::NodeId;
+use base::{Duration, NodeId, limits};
 
-use super::Detector;
 use super::fitness::UNFIT_TICKS;
 use super::message::{Message, ReportKind};
 use super::peers::{SELF, Slot, bit, slots};
+use super::{Detector, TICK_MS};
 
 /// The number of ticks between two heartbeats.
 const HEARTBEAT_TICKS: u32 = 2;
@@ -19,7 +19,7 @@ const HEARTBEAT_TICKS: u32 = 2;
 /// A neighbour that has been silent for so many ticks is pinged.
 const SILENCE_TICKS: u8 = 3;
 
-/// A peer is lost after so many unanswered pings, one in each tick.
+/// A peer is lost after so many unanswered pings, one in each tick, and the ticks of a round trip.
 const PINGS_MAX: u8 = 3;
 
 /// The number of ticks between two pings of peers in turn, and the least between two roll calls.
@@ -35,9 +35,17 @@ pub struct RollCall {
     allowed_from: u32,
     /// The peers that are pinged on this node's own initiative, so that their loss would be news.
     unreported: u64,
+    /// How many ticks the distance adds to the wait for a pong.
+    far_ticks: u8,
 }
 
 impl Detector {
+    /// Sets the round trip to the farthest peer, which is zero on a LAN.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        let ms = round_trip.as_millis().min(limits::ROUND_TRIP_MAX_MS);
+        self.roll_call.far_ticks = ms.div_ceil(TICK_MS.into()) as u8;
+    }
+
     /// Starts an attempt to reach each of these peers, unless one is under way.
     pub(super) fn ping(&mut self, peers: u64) {
         let mut receivers = 0;
@@ -102,7 +110,7 @@ impl Detector {
             peer.silence = peer.silence.saturating_add(1);
             if self.peers.live & bit(slot) == 0 {
                 peer.pings = 0;
-            } else if peer.pings == PINGS_MAX {
+            } else if peer.pings >= PINGS_MAX + self.roll_call.far_ticks {
                 self.roll_call.is_wanted |= (watched | self.roll_call.unreported) & bit(slot) != 0;
                 self.lose(slot);
             } else if peer.pings > 0 {

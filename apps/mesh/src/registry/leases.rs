@@ -62,6 +62,7 @@ pub struct Leases {
     deadlines: Deadlines,
     requests: Vec<Request>,
     next_number: u64,
+    round_trip: Duration,
     outputs: VecDeque<LeaseOutput>,
 }
 
@@ -74,8 +75,14 @@ impl Leases {
             deadlines: Deadlines::default(),
             requests: Vec::new(),
             next_number: seed,
+            round_trip: Duration::ZERO,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Sets the round trip to the farthest node, which is zero on a LAN.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip;
     }
 
     fn is_leader(&self) -> bool {
@@ -110,7 +117,9 @@ impl Leases {
             return self.outputs.push_back(LeaseOutput::Done { token, renewal: Renewal::Failed });
         }
         self.next_number = self.next_number.wrapping_add(1);
-        let fail_at = now + Duration::from_millis(MESH_RENEWAL_TIMEOUT_MS);
+        let fail_at = now
+            + Duration::from_millis(MESH_RENEWAL_TIMEOUT_MS)
+            + self.round_trip.times(base::limits::ANSWER_ROUND_TRIPS);
         self.submit(
             now,
             Request { number: self.next_number, token, lease, repeat_at: now, fail_at },
@@ -125,7 +134,7 @@ impl Leases {
         request.repeat_at = request.fail_at;
         if let Some(leader) = self.leader {
             self.send(leader, RENEW, request.number, request.lease);
-            request.repeat_at = request.fail_at.min(now + REPEAT_AFTER);
+            request.repeat_at = request.fail_at.min(now + REPEAT_AFTER + self.round_trip);
         }
         self.requests.push(request);
     }

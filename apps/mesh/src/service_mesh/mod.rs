@@ -162,6 +162,12 @@ impl ServiceMesh {
         self.canaries.handle_pause(span);
     }
 
+    /// Sets the round trip to the farthest node, which is zero on a LAN.
+    pub fn set_round_trip(&mut self, round_trip: base::Duration) {
+        self.detector.set_round_trip(round_trip);
+        self.leases.set_round_trip(round_trip);
+    }
+
     /// Takes a hint that a node is gone.
     pub fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
         self.detector.handle_peer_unreachable(peer, now);

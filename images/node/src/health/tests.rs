@@ -155,6 +155,7 @@ impl Follower {
             commit: LogIndex(5),
             applied: LogIndex(5),
             pace: Pace::default(),
+            round_trip: Duration::ZERO,
             damage: DamageStatus::default(),
             lacks_memory: false,
             is_taking_snapshot: false,

@@ -44,6 +44,7 @@ impl Node {
             commit: raft.commit_index(),
             applied: raft.last_applied(),
             pace: raft.pace(now),
+            round_trip: raft.round_trip(),
             damage: raft.damage_status(),
             lacks_memory: match machine.is_restoring() {
                 true => machine.is_short_by_lending(),

@@ -1,9 +1,10 @@
 //! Requests from clients of all protocols to services, and the responses.
 
 use alloc::boxed::Box;
+use alloc::format;
 use core::any::Any;
 
-use base::Instant;
+use base::{Instant, NodeId};
 use kv::service::Work;
 use replica::ReplicatedLog;
 use service::{
@@ -79,6 +80,12 @@ impl Node {
         }
     }
 
+    #[cold]
+    fn report_full_link(&mut self, service: &Definition, to: NodeId, now: Instant) {
+        let text = format!("the link to node {to} is full, so messages have to be sent again");
+        self.shortages.report(service.name, "link", text.into(), &mut self.log, now);
+    }
+
     /// Carries out an effect of a service.
     #[inline(never)]
     pub(super) fn carry_out(&mut self, service: &'static Definition, effect: Effect, now: Instant) {
@@ -93,7 +100,9 @@ impl Node {
                         return self.replica.send_datagram(service.messages, to, content);
                     }
                 };
-                self.replica.send_for(service.messages, to, lane, content, now);
+                if self.replica.send_for(service.messages, to, lane, content, now) {
+                    self.report_full_link(service, to, now);
+                }
             }
             Effect::Throttle(peer) => self.replica.throttle(peer, now),
             Effect::Propose(ticket, command) => self.propose_for(service, ticket, command, now),

@@ -12,6 +12,8 @@ use crate::output::Output;
 /// Maximum duration of a shutdown. After that, the other nodes have to notice that this one is gone; no
 /// acknowledged write is lost.
 const LEAVE_WITHIN: Duration = Duration::from_millis(500);
+/// Over a distance it may take so many more: the successor catches up, is told to stand, and is elected.
+const LEAVE_ROUND_TRIPS: u64 = 3;
 
 /// A restart waits until no input has arrived on the console for this long. The reset would cut a line in
 /// two, and its end would be run as a command.
@@ -70,7 +72,9 @@ impl Node {
             log::info!(logger: self.log.at(now), target: "node", "{text}");
         }
         let keeps_leading = successor.is_err() && self.leads();
-        self.leaving = Some(Leaving { stop, until: now + LEAVE_WITHIN, keeps_leading, quiet_at });
+        let round_trip = self.replica.member().map(|it| it.raft.round_trip()).unwrap_or_default();
+        let until = now + LEAVE_WITHIN + round_trip.times(LEAVE_ROUND_TRIPS);
+        self.leaving = Some(Leaving { stop, until, keeps_leading, quiet_at });
         self.put_off_restart(now);
     }
 

@@ -22,10 +22,12 @@ use crate::disk_log::VERIFIED;
 use crate::storage::Purpose;
 use crate::{LedgerService, Participant};
 
-/// After this time, the next peer is asked.
+/// After this time, the next peer is asked. Over a distance, both times grow by `ANSWER_ROUND_TRIPS`.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// A peer that takes longer loses its turn, so that a Byzantine one cannot set the pace.
 const PROMPT: Duration = Duration::from_millis(100);
+/// An answer may fill several windows of the link.
+const ANSWER_ROUND_TRIPS: u64 = 4;
 /// The pause after nobody had a block.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause after each block, and for each signature unless a client waits.
@@ -223,7 +225,7 @@ impl LedgerService {
         repair.asked = Some((peer, blocks.start, now));
         let count = (blocks.end - blocks.start).min(limits::LEDGER_FETCH_MAX_BLOCKS.into()) as u8;
         self.send(peer, &Exchange::AskBlocks { first: blocks.start, count });
-        Some(TIMEOUT)
+        Some(TIMEOUT + self.round_trip.times(ANSWER_ROUND_TRIPS))
     }
 
     /// Queues the blocks of a peer, if they were asked for.
@@ -239,9 +241,10 @@ impl LedgerService {
             };
             repair.queue.push_back((decision, Source::Peer(from)));
         }
+        let prompt = PROMPT + self.round_trip.times(ANSWER_ROUND_TRIPS);
         match repair.queue.is_empty() {
             true => repair.fail(from),
-            false => repair.turn += usize::from(now.since(since) > PROMPT),
+            false => repair.turn += usize::from(now.since(since) > prompt),
         }
         // Slow enough to leave half of the peer's answers to consensus.
         let interval_ms = 2 * limits::BFT_ALLOWANCE_EVERY_MS / u64::from(limits::BFT_ANSWERS_MAX);

@@ -335,6 +335,7 @@ impl Service for MeshService {
             }
             Event::Date(origin) => self.proxy.set_date(origin),
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
+            Event::RoundTrip(round_trip) => self.mesh_mut().set_round_trip(round_trip),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
             Event::Accepted(stream) if let Some((port, client)) = stream.addresses() => {
                 // A TCP service may have the port of DNS.

@@ -14,6 +14,8 @@ use crate::changes;
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// Then the response names the nodes that have not answered.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// Over a distance, it takes so many more: the other node asks the leader what is committed, too.
+const WAIT_ROUND_TRIPS: u64 = 4;
 
 /// Each has a revision of the state.
 enum Message {
@@ -46,6 +48,8 @@ pub(crate) struct Confirmations {
     waits: Vec<Wait>,
     peers: LiteMap<NodeId, Peer>,
     ask_at: Instant,
+    /// To the farthest node; zero on a LAN.
+    pub(crate) round_trip: Duration,
 }
 
 impl Confirmations {
@@ -63,7 +67,8 @@ impl Confirmations {
         revision: u64,
         now: Instant,
     ) {
-        self.waits.push(Wait { id, result, revision, until: now + WAIT_MAX });
+        let until = now + WAIT_MAX + self.round_trip.times(WAIT_ROUND_TRIPS);
+        self.waits.push(Wait { id, result, revision, until });
         self.ask_at = now;
     }
 

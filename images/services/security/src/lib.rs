@@ -173,6 +173,7 @@ impl Service for Security {
             Event::Cancelled(id) => _ = self.pending.remove(&id),
             Event::Message(from, content) => self.confirmations.handle_message(from, &content),
             Event::Peers(peers) => self.confirmations.set_peers(peers.iter().copied().collect()),
+            Event::RoundTrip(round_trip) => self.confirmations.round_trip = round_trip,
             Event::Roster(roster) => self.chores.handle_roster(roster),
             Event::Leader(leader) => self.chores.handle_leader(leader),
             Event::Date(nanos) => self.origin_unix_ms = nanos / 1_000_000,

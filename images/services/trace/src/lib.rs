@@ -191,6 +191,7 @@ impl Service for TraceService {
                 self.queries.cancel(id);
                 self.cancel_import(id, now);
             }
+            Event::RoundTrip(round_trip) => self.queries.round_trip = round_trip,
             Event::SpareMemory(bytes) => self.handle_loan(bytes, now),
             Event::Message(from, content) => self.handle_message(from, &content, now),
             Event::Ready(mut stream) if let Some(exporter) = &mut self.exporter => {

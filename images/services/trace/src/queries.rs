@@ -25,6 +25,8 @@ const ANSWER: u8 = 4;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(750);
 /// … unless it has not answered the last question either.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
+/// Over a distance, both grow by so many round trips. An answer may fill several windows of the link.
+const ANSWER_ROUND_TRIPS: u64 = 4;
 const WAITING_MAX: usize = 64;
 /// The most that a node sends from each of its two stores.
 const ANSWER_MAX_BYTES: usize = 40 * 1024;
@@ -65,11 +67,19 @@ pub(super) struct Queries {
     number: u64,
     /// The nodes that have not answered it.
     silent: Vec<NodeId>,
+    /// To the farthest node; zero on a LAN.
+    pub(super) round_trip: Duration,
 }
 
 impl Queries {
     pub(super) fn new(seed: u64) -> Queries {
-        Queries { waiting: VecDeque::new(), active: None, number: seed, silent: Vec::new() }
+        Queries {
+            waiting: VecDeque::new(),
+            active: None,
+            number: seed,
+            silent: Vec::new(),
+            round_trip: Duration::ZERO,
+        }
     }
 
     pub(super) fn cancel(&mut self, id: RequestId) {
@@ -83,7 +93,9 @@ impl Queries {
         };
         let timeout =
             |node| if self.silent.contains(node) { SHORT_TIMEOUT } else { ANSWER_TIMEOUT };
-        Some(active.started + active.results.missing.iter().map(timeout).max().unwrap_or_default())
+        let longest = active.results.missing.iter().map(timeout).max();
+        let far = self.round_trip.times(ANSWER_ROUND_TRIPS);
+        Some(active.started + longest.map_or(Duration::ZERO, |near| near + far))
     }
 
     pub(super) fn bytes(&self) -> usize {

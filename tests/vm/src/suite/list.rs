@@ -83,6 +83,7 @@ pub const AREAS: &[Area] = &[
         default("conditions", 180, load::matrix::briefly),
         full("conditions-all", 600, load::matrix::all).alone(),
         full("far-election", 90, load::distance::election),
+        full("far-operations", 300, load::distance::operations),
         full("far-fairness", 120, load::distance::fairness).alone(),
         full("large-hash", 240, load::costly::pipeline).alone(),
         full("long-replay", 300, load::costly::replay).alone(),

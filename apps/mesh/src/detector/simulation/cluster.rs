@@ -55,6 +55,8 @@ pub struct Cluster {
     /// What each instance answers.
     pub instances: Vec<ProbeResult>,
     pub loss_percent: u64,
+    /// What distance adds to the round trip between two nodes.
+    pub round_trip: Duration,
     pub messages: u64,
     pub probes: u64,
     check: HealthCheck,
@@ -95,6 +97,7 @@ impl Cluster {
             nodes: (0..nodes).map(stopped).collect(),
             instances: alloc::vec![WORKING; instances],
             loss_percent: 0,
+            round_trip: Duration::ZERO,
             messages: 0,
             probes: 0,
             check: check.clone(),
@@ -143,6 +146,7 @@ impl Cluster {
     /// Calls the detector of a node, if it runs, and carries out its outputs.
     pub fn call(&mut self, node: usize, call: &dyn Fn(&mut Detector, Instant)) {
         let Some(detector) = &mut self.nodes[node].detector else { return };
+        detector.set_round_trip(self.round_trip);
         call(detector, self.now);
         let outputs: Vec<_> = core::iter::from_fn(|| detector.poll_output()).collect();
         let timeout = detector.poll_timeout();
@@ -166,7 +170,8 @@ impl Cluster {
                 self.messages += 1;
                 let to = usize::from(to.get() - 1);
                 if self.nodes[node].partition == self.nodes[to].partition && !self.is_lost() {
-                    let arrival = self.now + self.latency();
+                    let way = Duration::from_nanos(self.round_trip.as_nanos() / 2);
+                    let arrival = self.now + way + self.latency();
                     self.add(arrival, to, Event::Message { from: node, bytes: message });
                 }
             }

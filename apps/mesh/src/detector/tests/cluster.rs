@@ -277,3 +277,19 @@ fn all_nodes_agree_and_calm_down_after_any_trouble() {
         }
     }
 }
+
+#[test]
+fn distant_nodes_lose_only_the_peer_that_has_crashed() {
+    let lost = |cluster: &Cluster| -> u64 {
+        detectors(cluster).map(|detector| detector.counters().peers_lost).sum()
+    };
+    for ms in [150, 400, 1_000] {
+        let mut cluster = cluster(5, 4);
+        cluster.round_trip = Duration::from_millis(ms);
+        run(&mut cluster, 60_000);
+        assert_eq!((lost(&cluster), changes(&cluster)), (0, 0), "at {ms} ms");
+        cluster.nodes[0].detector = None;
+        run(&mut cluster, 10_000);
+        assert_eq!(lost(&cluster), 4, "at {ms} ms");
+    }
+}

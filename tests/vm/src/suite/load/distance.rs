@@ -9,6 +9,8 @@ use harness::workloads::{Roles, Workload};
 use launcher::clock;
 
 use super::Latencies;
+use crate::suite::migration::{Stream, nodes_of};
+use crate::suite::require_guests;
 use crate::world::World;
 
 /// A timeout, a trial vote, a vote and two commits, with room for a split vote.
@@ -30,6 +32,33 @@ pub fn election(world: &mut World) -> Result<()> {
             cluster.expect(&[leader, follower], "key", "after")?;
         }
         Ok(())
+    })
+}
+
+/// What an operator does with a nearby cluster works on three continents, too.
+pub fn operations(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let [backup, user] =
+        ["backup", "user"].map(|name| world.folder.join(name).to_string_lossy().into_owned());
+    let cluster = &world.boot(&["--memory", "128", "--trace", "100%"])?;
+    cluster.under(Condition::RoundTrip(400), 3, || {
+        cluster.run_guest("churn", "web", "")?;
+        let away = nodes_of(cluster, 1, "web")?[0] % 3 + 1;
+        let mut stream = Stream::open(cluster, away % 3 + 1, "web")?;
+        stream.ask_around(|| cluster.run(&["migrate", "web", "--to", &away.to_string()]))?;
+        ensure!(nodes_of(cluster, 1, "web")? == [away], "it has not moved");
+        cluster.prints(&["trace"], &["migration"])?;
+        cluster.append(2, "from afar")?;
+        cluster.prints(&["backup", &backup], &["wrote and verified"])?;
+        cluster.run(&["add"])?;
+        cluster.expect(&[4], "settled", "yes")?;
+        cluster.control("remove", 4)?;
+        let Roles { leader, follower } = Roles::of(cluster)?;
+        cluster.control("stop", leader)?;
+        cluster.write(follower, "key", "after")?;
+        cluster.control("start", leader)?;
+        cluster.run(&["user", "add", "shop", "--keys", "shop:*", "--output", &user])?;
+        cluster.run(&["secure", "--force"]).map(drop)
     })
 }
 
