@@ -74,8 +74,8 @@ pub struct TraceContext {
 pub enum Kind {
     /// An acknowledgement without content.
     Acknowledgement {
-        /// Whether the source may be sent [`ServiceId::BUNDLE`] as data. This is bit 0 of the sequence number,
-        /// which older versions clear and ignore.
+        /// Whether the source may be sent [`ServiceId::BUNDLE`] as data. This is bit 0 of the sequence
+        /// number, which older versions clear and ignore.
         reads_bundles: bool,
     },
     /// A complete message that is not retransmitted. It also acknowledges received frames.

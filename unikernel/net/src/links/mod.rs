@@ -298,8 +298,8 @@ impl Links {
         Ok(())
     }
 
-    /// Whether a service has at most `bytes_max` queued for a peer. If the peer is silent, the messages of all
-    /// services count.
+    /// Whether a service has at most `bytes_max` queued for a peer. If the peer is silent, the messages of
+    /// all services count.
     pub fn has_room_for(&self, peer: NodeId, service: ServiceId, bytes_max: usize) -> bool {
         self.peers.get(&peer).is_none_or(|peer| peer.has_room_for(service, bytes_max))
     }

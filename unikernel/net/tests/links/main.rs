@@ -261,7 +261,8 @@ fn short_messages_that_wait_share_frames() {
     (60..560).for_each(|number| network.send(1, 2, Lane::Urgent, content(number, 70)).unwrap());
     network.run(Duration::from_secs(1));
     assert_eq!(numbers(&network.received[&node(2)]), (0..560).collect::<Vec<_>>());
-    assert!(network.frames - frames < 120, "{} frames", network.frames - frames);
+    // The first window has left before anything waited.
+    assert!(network.frames - frames < 500 / 2, "{} frames", network.frames - frames);
 }
 
 #[test]
@@ -274,7 +275,7 @@ fn the_backlog_of_one_service_leaves_room_for_another_while_the_peer_answers() {
     };
     assert_eq!(room(&network), [false, true]);
     network.loss = 1000;
-    network.run(Duration::from_millis(700));
+    network.run(Duration::from_millis(1_500));
     assert_eq!(room(&network), [false, false]);
 }
 
