@@ -100,6 +100,9 @@ impl BftNode {
         {
             self.verified_limit -= CHECKS_PER_TABLE;
             self.config.keyring.prepare_table(self.next_table);
+            if self.next_table == 0 {
+                self.rehearse_signatures();
+            }
             (self.next_table, self.table_at) = (self.next_table + 1, self.now + TABLE_EVERY);
         }
     }

@@ -210,6 +210,15 @@ impl BftNode {
         self.key.sign(&self.vouch_statement(identities))
     }
 
+    /// Signs a list that proves nothing, and verifies that with the first table. An emulator translates this
+    /// code when it first runs, which would otherwise double the time for the first entry of a large group.
+    pub(crate) fn rehearse_signatures(&self) {
+        let statement = self.vouch_statement(&[]);
+        let signed = Signed { slot: 0, statement, signature: self.key.sign(&statement) };
+        // It is only valid at the first replica, but the work is the same.
+        _ = core::hint::black_box(self.config.keyring.verify_all(&[signed]));
+    }
+
     /// Handles the primary's request to vouch, which may have overtaken a certificate.
     pub(crate) fn handle_ask_vouch(&mut self, from: usize, identities: Vec<Digest>) {
         if from == self.primary() && self.may_sign() && self.guard.may_answer(from) {
