@@ -5,6 +5,9 @@ use crate::{Duration, Instant, limits};
 const DELAY_MIN: Duration = Duration::from_millis(limits::BACKOFF_DELAY_MIN_MS);
 const DELAY_MAX: Duration = Duration::from_millis(limits::BACKOFF_DELAY_MAX_MS);
 const EXTRA_MAX: Duration = Duration::from_millis(limits::BACKOFF_MAX_MS);
+const HARMLESS: Duration = Duration::from_millis(limits::BACKOFF_HARMLESS_MS);
+const CALM: Duration = Duration::from_millis(limits::BACKOFF_CALM_MS);
+const LASTING: Duration = Duration::from_millis(limits::BACKOFF_LASTING_MS);
 const PERIOD: Duration = Duration::from_millis(limits::BACKOFF_PERIOD_MS);
 
 /// The longest delays of the current period and of the one before.
@@ -13,6 +16,8 @@ pub struct Backoff {
     current: Duration,
     previous: Duration,
     period_ends: Instant,
+    /// The times of the first and of the latest delay since the host was calm.
+    episode: Option<(Instant, Instant)>,
 }
 
 impl Backoff {
@@ -20,9 +25,17 @@ impl Backoff {
     pub fn note_time(&mut self, now: Instant) {
         if now >= self.period_ends {
             let is_next = now < self.period_ends + PERIOD;
-            let previous = if is_next { self.current } else { Duration::ZERO };
-            *self = Backoff { current: Duration::ZERO, previous, period_ends: now + PERIOD };
+            self.previous = if is_next { self.current } else { Duration::ZERO };
+            (self.current, self.period_ends) = (Duration::ZERO, now + PERIOD);
         }
+        if self.episode.is_some_and(|(_, latest)| now >= latest + CALM) && self.longest() < HARMLESS
+        {
+            (self.current, self.previous, self.episode) = (Duration::ZERO, Duration::ZERO, None);
+        }
+    }
+
+    fn longest(&self) -> Duration {
+        self.current.max(self.previous)
     }
 
     /// Something has happened this much later than it should have.
@@ -30,12 +43,15 @@ impl Backoff {
         if (DELAY_MIN..=DELAY_MAX).contains(&delay) {
             self.note_time(now);
             self.current = self.current.max(delay);
+            self.episode = Some((self.episode.map_or(now, |(first, _)| first), now));
         }
     }
 
     /// What is added to timeouts.
     pub fn extra(&self) -> Duration {
-        self.current.max(self.previous).times(limits::BACKOFF_FACTOR).min(EXTRA_MAX)
+        let Some((first, latest)) = self.episode else { return Duration::ZERO };
+        let is_overloaded = self.longest() >= HARMLESS || latest.since(first) >= LASTING;
+        self.longest().times(if is_overloaded { limits::BACKOFF_FACTOR } else { 1 }).min(EXTRA_MAX)
     }
 }
 
@@ -52,14 +68,37 @@ mod tests {
     #[test]
     fn neither_jitter_nor_pauses_count() {
         let delays = [0, 14, 15, 100, 250, 251, 2_000, 2_001, 1_000_000];
-        assert_eq!(delays.map(extra_after), [0, 0, 60, 400, 1_000, 1_000, 1_000, 0, 0]);
+        assert_eq!(delays.map(extra_after), [0, 0, 15, 400, 1_000, 1_000, 1_000, 0, 0]);
+    }
+
+    #[test]
+    fn short_delays_are_multiplied_only_if_they_last() {
+        let mut backoff = Backoff::default();
+        let extras = [0, 249, 250, 3_000].map(|at_ms| {
+            backoff.note_delay(Duration::from_millis(20), Instant::from_millis(at_ms));
+            backoff.extra().as_millis()
+        });
+        assert_eq!(extras, [20, 20, 80, 20]);
+    }
+
+    #[test]
+    fn short_delays_are_forgotten_once_the_host_is_calm() {
+        let mut backoff = Backoff::default();
+        for (at_ms, delay_ms) in [(0, 90), (1_900, 15), (3_800, 15)] {
+            backoff.note_delay(Duration::from_millis(delay_ms), Instant::from_millis(at_ms));
+        }
+        let extras = [5_799, 5_800].map(|at_ms| {
+            backoff.note_time(Instant::from_millis(at_ms));
+            backoff.extra().as_millis()
+        });
+        assert_eq!(extras, [360, 0]);
     }
 
     #[test]
     fn a_delay_is_remembered_for_one_to_two_periods() {
         for step_ms in [50, 7_000] {
             let mut backoff = Backoff::default();
-            backoff.note_delay(Duration::from_millis(50), Instant::ORIGIN);
+            backoff.note_delay(HARMLESS, Instant::ORIGIN);
             let mut now = Instant::ORIGIN;
             while backoff.extra() > Duration::ZERO {
                 now += Duration::from_millis(step_ms);

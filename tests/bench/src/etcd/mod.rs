@@ -27,8 +27,8 @@ const RESEND_AFTER: Duration = Duration::from_millis(20);
 /// … or after this fraction of the silence so far, because a crowd of puts would delay a slow server.
 const SILENCE_PER_RESEND: u32 = 20;
 const GAP_MAX: Duration = Duration::from_secs(60);
-/// The restart in the turn before has delayed nodes, which lengthens their timeouts for up to this time.
-pub(crate) const RECOVERY: Duration = Duration::from_millis(2 * base::limits::BACKOFF_PERIOD_MS);
+/// The time between the restart of the previous leader and the freezing of the next.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(3);
 
 struct Plan {
     turns: usize,
