@@ -1,6 +1,7 @@
 //! Writes parts of responses, and tells their lengths beforehand. As in etcd, defaults are left out.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use etcdapi::{event, key_value, watch_response};
 use keyspace::{CellId, Change, Metadata};
@@ -26,14 +27,22 @@ pub(crate) fn nested(out: &mut Vec<u8>, field: u8, fields: &[(u8, u64)]) {
     Encoder(out).close(start);
 }
 
-/// Begins a delimited field whose number is below 16.
-#[inline(never)]
+/// Begins a delimited field whose number is below 16, and makes room for its content.
 pub(crate) fn begin(out: &mut Vec<u8>, field: u8, length: usize) {
+    make_room(out, length);
+    announce(out, field, length);
+}
+
+fn make_room(out: &mut Vec<u8>, length: usize) {
+    // Some numbers may follow a long value, and must not double the buffer.
+    if out.capacity() - out.len() < delimited_bytes(length) {
+        out.reserve_exact(length + 64 + out.len() / 4);
+    }
+}
+
+#[inline(never)]
+fn announce(out: &mut Vec<u8>, field: u8, length: usize) {
     if length > 0 {
-        // Some numbers may follow a long value, and must not double the buffer.
-        if out.capacity() - out.len() < delimited_bytes(length) {
-            out.reserve_exact(length + 64 + out.len() / 4);
-        }
         Encoder(out).array([short_tag(field, DELIMITED)]).varint(length as u64);
     }
 }
@@ -115,13 +124,22 @@ impl Pair {
 
     #[inline(never)]
     pub(crate) fn write(&self, machine: &KvMachine, field: u8, out: &mut Vec<u8>) {
-        let cells = machine.keyspace().cells();
-        begin(out, field, self.content_bytes());
-        begin(out, key_value::KEY, self.key_bytes);
-        cells.key(self.item).append_to(out);
+        let length = self.content_bytes();
+        make_room(out, length);
+        announce(out, field, length);
+        self.write_up_to_value(machine, out);
+        self.write_value(machine, 0..self.value_bytes, out);
+    }
+
+    fn write_up_to_value(&self, machine: &KvMachine, out: &mut Vec<u8>) {
+        announce(out, key_value::KEY, self.key_bytes);
+        machine.keyspace().cells().key(self.item).append_to(out);
         numbers(out, &self.numbers());
-        begin(out, key_value::VALUE, self.value_bytes);
-        cells.value_part(self.item, 0, self.value_bytes).append_to(out);
+        announce(out, key_value::VALUE, self.value_bytes);
+    }
+
+    fn write_value(&self, machine: &KvMachine, part: Range<usize>, out: &mut Vec<u8>) {
+        machine.keyspace().cells().value_part(self.item, part.start, part.len()).append_to(out);
     }
 }
 
@@ -169,6 +187,27 @@ impl Event {
         self.pair.write(machine, event::KV, out);
         if let Some(previous) = self.previous {
             previous.write(machine, event::PREV_KV, out);
+        }
+    }
+
+    /// Appends a part of what [`Event::write`] does. It copies no other part of the values.
+    pub(crate) fn write_part(&self, machine: &KvMachine, part: Range<usize>, out: &mut Vec<u8>) {
+        let (mut head, mut position) = (Vec::new(), 0);
+        let mut wanted_of_next = |length: usize| {
+            let [start, end] = [part.start, part.end].map(|it| it.saturating_sub(position));
+            position += length;
+            start.min(length)..end.min(length)
+        };
+        out.reserve_exact(part.len());
+        announce(&mut head, watch_response::EVENTS, self.content_bytes());
+        numbers(&mut head, &[(event::TYPE, self.kind)]);
+        let pairs = [Some(self.pair), self.previous].into_iter().flatten();
+        for (field, pair) in [event::KV, event::PREV_KV].into_iter().zip(pairs) {
+            announce(&mut head, field, pair.content_bytes());
+            pair.write_up_to_value(machine, &mut head);
+            out.extend_from_slice(&head[wanted_of_next(head.len())]);
+            pair.write_value(machine, wanted_of_next(pair.value_bytes), out);
+            head.clear();
         }
     }
 }

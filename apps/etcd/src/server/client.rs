@@ -117,12 +117,16 @@ impl Client {
         may_receive
     }
 
-    /// Whether a request waits until the node has more memory.
+    /// Whether a request waits until the node has more memory. JSON may do so halfway.
+    #[inline]
+    pub(super) fn wants_memory(&self) -> bool {
+        self.pressure != Pressure::None && self.connection.wanted_bytes() > 0
+    }
+
+    /// Whether a request waits for memory, and none is being received.
     #[inline]
     pub(super) fn awaits_memory(&self) -> bool {
-        self.pressure != Pressure::None
-            && self.connection.wanted_bytes() > 0
-            && self.connection.input_bytes() < RESTING_CALL_BYTES
+        self.wants_memory() && self.connection.input_bytes() < RESTING_CALL_BYTES
     }
 
     /// Handles what has happened on the connection. Returns whether that was anything.

@@ -187,7 +187,7 @@ impl Turn<'_> {
         let has_memory = bytes <= SHORT_BYTES
             || bytes <= 2 * STEP_BYTES && !self.kv.is_nearly_out_of_memory()
             || !self.kv.is_short_of_memory()
-            || !self.is_client_busy && self.kv.may_buffer(self.client, bytes);
+            || !self.is_client_busy && self.kv.may_respond(self.client, bytes);
         if has_memory { Ok(()) } else { Err(self.retry()) }
     }
 

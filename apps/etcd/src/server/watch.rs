@@ -34,7 +34,17 @@ pub(super) struct Batch {
     changes: usize,
     done: usize,
     /// The length of the events that are not sent yet.
-    pub(super) bytes: usize,
+    bytes: usize,
+    /// The part of that which belongs to a long event that is begun. Its values stay in the store, so all
+    /// watchers share them.
+    owed: usize,
+}
+
+impl Batch {
+    /// The most that [`Watch::send`] sends next.
+    pub(super) fn step_bytes(&self) -> usize {
+        self.bytes.min(2 * STEP_BYTES)
+    }
 }
 
 impl Watch {
@@ -86,7 +96,7 @@ impl Watch {
     /// Chooses the next events.
     pub(super) fn measure(&self, turn: &mut Turn<'_>) -> Batch {
         let machine = turn.kv.machine();
-        let mut batch = Batch { through: self.seen, changes: 0, done: 0, bytes: 0 };
+        let mut batch = Batch { through: self.seen, changes: 0, done: 0, bytes: 0, owed: 0 };
         for (count, change) in machine.keyspace().changes_after(self.seen).enumerate() {
             let revision = change.revision(machine.keyspace().cells());
             if revision > batch.through && (batch.bytes >= STEP_BYTES / 2 || count >= STEP_WORK) {
@@ -111,39 +121,69 @@ impl Watch {
 
     /// Sends more of them, and returns whether that was all.
     pub(super) fn send(&mut self, id: u64, batch: &mut Batch, turn: &mut Turn<'_>) -> bool {
-        let (machine, start, mut events) = (turn.kv.machine(), batch.done, Vec::new());
+        if batch.owed > 0 {
+            turn.send_part(self.continue_event(batch, turn.kv.machine()));
+        } else {
+            self.send_events(id, batch, turn);
+        }
+        if batch.bytes == 0 {
+            self.seen = batch.through;
+        }
+        batch.bytes == 0
+    }
+
+    fn send_events(&mut self, id: u64, batch: &mut Batch, turn: &mut Turn<'_>) {
+        let start = batch.done;
+        let events = self.encode_events(batch, turn.kv.machine());
+        if events.is_empty() {
+            return;
+        }
+        self.is_quiet = false;
+        let (places, rest) = match self.wants_fragments {
+            true => (start..batch.done, batch.owed),
+            false if start == 0 => (0..batch.changes, batch.bytes),
+            false => return turn.send_part(events),
+        };
+        // Some clients resume after the header, so it must not promise more than the batch has.
+        let mut out = turn.header(batch.through);
+        numbers(&mut out, &[(WATCH_ID, id), (FRAGMENT, (rest < batch.bytes).into())]);
+        if rest == 0 {
+            turn.send_after(&out, events);
+            self.keep_together(places, turn);
+        } else {
+            turn.connection.send_long(turn.call.id, &out, events.len() + rest);
+            self.keep_together(places, turn);
+            turn.send_part(events);
+        }
+    }
+
+    /// The next events of a batch. Of a long one there is only the beginning.
+    fn encode_events(&self, batch: &mut Batch, machine: &KvMachine) -> Vec<u8> {
+        let mut events = Vec::new();
         let mut changes = machine.keyspace().changes_after(self.seen).skip(batch.done);
         while events.len() < batch.bytes.min(STEP_BYTES)
             && let Some(change) = changes.next()
         {
             batch.done += 1;
-            self.event(machine, change).inspect(|event| event.write(machine, &mut events));
-        }
-        drop(changes);
-        batch.bytes -= events.len();
-        let (is_first, is_last) = (start == 0, batch.bytes == 0);
-        if !events.is_empty() {
-            // Some clients resume after the header, so it must not promise more than the batch has.
-            let mut out = turn.header(batch.through);
-            numbers(
-                &mut out,
-                &[(WATCH_ID, id), (FRAGMENT, (self.wants_fragments && !is_last).into())],
-            );
-            if self.wants_fragments || is_first && is_last {
-                turn.send_after(&out, events);
-                self.keep_together(start..batch.done, turn);
-            } else {
-                if is_first {
-                    turn.connection.send_long(turn.call.id, &out, events.len() + batch.bytes);
-                    self.keep_together(0..batch.changes, turn);
-                }
-                turn.send_part(events);
+            let Some(event) = self.event(machine, change) else { continue };
+            batch.owed = event.bytes().saturating_sub(STEP_BYTES);
+            match batch.owed {
+                0 => event.write(machine, &mut events),
+                _ => event.write_part(machine, 0..STEP_BYTES, &mut events),
             }
-            self.is_quiet = false;
         }
-        if is_last {
-            self.seen = batch.through;
-        }
-        is_last
+        batch.bytes -= events.len();
+        events
+    }
+
+    /// The next part of the long event that is begun.
+    fn continue_event(&self, batch: &mut Batch, machine: &KvMachine) -> Vec<u8> {
+        let change = machine.keyspace().changes_after(self.seen).nth(batch.done - 1);
+        let event = change.and_then(|it| self.event(machine, it)).expect("the history has it");
+        let (start, length) = (event.bytes() - batch.owed, batch.owed.min(STEP_BYTES));
+        let mut part = Vec::new();
+        event.write_part(machine, start..start + length, &mut part);
+        (batch.owed, batch.bytes) = (batch.owed - length, batch.bytes - length);
+        part
     }
 }

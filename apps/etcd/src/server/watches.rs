@@ -197,7 +197,7 @@ impl Watches {
         }
         let watch = self.all.get_mut(&id).expect("a watch that is behind exists");
         let mut batch = self.batch.take().unwrap_or_else(|| watch.measure(turn));
-        let memory = turn.await_memory(batch.bytes);
+        let memory = turn.await_memory(batch.step_bytes());
         if memory.is_err() || !watch.send(id, &mut batch, turn) {
             self.batch = Some(batch);
             self.behind.push_front((id, seen));

@@ -126,3 +126,40 @@ fn clients_that_never_read_make_way_for_others() {
     node.wait(13_000);
     assert!(node.clients[0].is_aborted && node.call(call).body.len() > MIB);
 }
+
+#[test]
+fn clients_that_never_read_do_not_hold_up_long_writes() {
+    let mut node = Node::new();
+    node.fill(0..1, MIB, 0);
+    for _ in 0..6 {
+        let call = node.open(Range, json!({"key": key(0)}));
+        node.stall(call);
+        node.connect(false);
+    }
+    node.run();
+    assert!(node.kv.is_short_of_memory());
+    let call = node.open(Put, json!({"key": "a", "value": text(200_000)}));
+    node.wait(100);
+    node.gets(call, json!([{"header": {}}]));
+}
+
+#[test]
+fn clients_that_wait_for_their_turn_are_not_idle() {
+    let mut node = Node::new();
+    node.put("a", "");
+    (node.is_json, node.commits) = (true, false);
+    let calls = [0; 100].map(|_| {
+        node.connect(false);
+        node.open(Put, json!({"key": "a", "value": text(100_000)}))
+    });
+    for _ in 0..60 {
+        node.wait(1_000);
+        node.commits = true;
+        node.step();
+        node.commits = false;
+    }
+    node.commits = true;
+    node.wait(1_000);
+    assert_eq!(node.kv.evicted(), 0);
+    calls.iter().for_each(|call| _ = node.gets(*call, json!([{"header": {}}])));
+}

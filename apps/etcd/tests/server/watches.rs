@@ -4,7 +4,7 @@ use etcdapi::Method::*;
 use serde_json::{Value, json};
 
 use crate::node::Node;
-use crate::{all, key, list};
+use crate::{all, key, list, text};
 
 fn events(responses: &Value) -> Vec<&Value> {
     list(responses).iter().flat_map(|it| list(&it["events"])).collect()
@@ -28,6 +28,28 @@ fn a_huge_revision_is_only_split_into_fragments() {
     let split = node.gets(split, json!([more, more, more, more, {"fragment": null}]));
     assert!(events(&split) == events(&whole) && node.take(gateway) == whole);
     node.gets(filtered, json!([]));
+}
+
+#[test]
+fn watchers_of_long_events_hold_no_copies() {
+    let mut node = Node::new();
+    node.put("ka", &text(300_001));
+    let watches = [(false, false), (true, false), (false, true)].map(|(fragment, is_json)| {
+        node.is_json = is_json;
+        let watch = node.watch(all(json!({"prev_kv": true, "fragment": fragment})));
+        node.connect(false);
+        watch
+    });
+    node.is_json = false;
+    watches.iter().for_each(|it| node.stall(*it));
+    let put = |key, bytes| json!({"request_put": {"key": key, "value": text(bytes)}});
+    node.ok(Txn, json!({"success": [put("kb", 9), put("ka", 200_000), put("kc", 40_000)]}));
+    assert!(node.kv.client_bytes() < 500_000);
+    for responses in watches.map(|it| node.take(it)) {
+        let [b, a, c] = events(&responses)[..] else { panic!() };
+        let values = [&b["kv"], &a["kv"], &a["prev_kv"], &c["kv"]].map(|it| &it["value"]);
+        assert!(values.iter().zip([9, 200_000, 300_001, 40_000]).all(|(it, n)| **it == text(n)));
+    }
 }
 
 #[test]

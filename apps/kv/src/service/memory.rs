@@ -9,6 +9,7 @@ use base::{Duration, Instant, limits};
 use keyspace::position_of;
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
+use super::published::PublishedMemory;
 use super::{ClientId, KvService, Output};
 use crate::command::Read;
 use crate::resp::Reply;
@@ -59,16 +60,24 @@ impl ClientMemory {
     };
 }
 
+/// Commands and responses take their turns separately, so that a slow reader does not hold up writers.
+#[derive(Clone, Copy)]
+enum Direction {
+    Command,
+    Response,
+}
+
 /// The memory limits and their enforcement.
 #[derive(Debug)]
 pub(super) struct Memory {
     limits: ClientMemory,
     /// The limits while nothing is lent.
     owned: ClientMemory,
-    /// The client whose long command is received even when memory is short.
-    favoured: Option<ClientId>,
+    /// The clients that get memory even when it is short, by [`Direction`].
+    favoured: [Option<ClientId>; 2],
     /// When to look for idle clients. `None` while there is enough memory.
     look_at: Option<Instant>,
+    pub(super) published: PublishedMemory,
 }
 
 impl Memory {
@@ -78,7 +87,8 @@ impl Memory {
             values: memory.values.max(ClientMemory::MIN.values),
             ..memory
         };
-        Memory { limits, owned: limits, favoured: None, look_at: None }
+        let published = PublishedMemory::default();
+        Memory { limits, owned: limits, favoured: [None; 2], look_at: None, published }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -89,7 +99,7 @@ impl Memory {
 impl KvService {
     /// Memory used by clients, in bytes, including orphaned values.
     pub fn client_bytes(&self) -> usize {
-        self.buffered_bytes + self.machine.orphan_bytes()
+        self.buffers_used() + self.machine.orphan_bytes()
     }
 
     /// Maximum memory for clients, in bytes.
@@ -115,6 +125,11 @@ impl KvService {
         self.relieve();
     }
 
+    #[inline(always)]
+    fn buffers_used(&self) -> usize {
+        self.buffered_bytes + self.memory.published.bytes()
+    }
+
     /// The memory for commands and replies that scripts and the list of changes leave.
     #[inline(always)]
     fn buffers_max(&self) -> usize {
@@ -126,14 +141,14 @@ impl KvService {
     /// Whether long commands and replies must take turns.
     pub fn is_short_of_memory(&self) -> bool {
         let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
-        self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
+        self.buffers_used() > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
             || self.machine.owes_memory_of_replies()
     }
 
     /// Whether even commands and replies of a few KiB must take turns: a long one would not fit any more.
     pub fn is_nearly_out_of_memory(&self) -> bool {
-        self.buffered_bytes + limits::KV_COMMAND_MAX_BYTES > self.buffers_max()
+        self.buffers_used() + limits::KV_COMMAND_MAX_BYTES > self.buffers_max()
     }
 
     /// The number of clients that were disconnected because memory was short.
@@ -144,7 +159,7 @@ impl KvService {
     /// Whether less than `spare` bytes are left.
     fn is_out_of_memory(&self, spare: usize) -> bool {
         let (buffers, values) = (self.buffers_max(), self.memory.limits.values);
-        self.buffered_bytes + spare > buffers || self.machine.orphan_bytes() + spare > values
+        self.buffers_used() + spare > buffers || self.machine.orphan_bytes() + spare > values
     }
 
     /// Accounts for a change in the size of something that counts toward [`Client::kept_bytes`].
@@ -174,19 +189,41 @@ impl KvService {
 
     /// Whether there is memory for more bytes of a command of which the connection has buffered `bytes`.
     pub fn may_buffer(&mut self, client: ClientId, bytes: usize) -> bool {
-        if bytes < SHORT_COMMAND_BYTES || !self.is_short_of_memory() {
-            return true;
-        }
-        // A client remains favoured until its command has started. Then the next one gets memory.
-        let is_coming = |favoured: &ClientId| {
+        bytes < SHORT_COMMAND_BYTES
+            || !self.is_short_of_memory()
+            || self.take_turn(Direction::Command, client, bytes)
+    }
+
+    /// Whether another front end may build a response of this size, in bytes, while memory is short.
+    pub fn may_respond(&mut self, client: ClientId, bytes: usize) -> bool {
+        self.take_turn(Direction::Response, client, bytes)
+    }
+
+    fn take_turn(&mut self, direction: Direction, client: ClientId, bytes: usize) -> bool {
+        // A client remains favoured until its command has started, or its response is read.
+        let is_busy = |favoured: &ClientId| {
             let favoured = self.clients.get(favoured);
             favoured.is_some_and(|favoured| {
                 favoured.input_bytes + favoured.weight.held_bytes >= SHORT_COMMAND_BYTES
             })
         };
-        let favoured = self.memory.favoured.filter(is_coming).unwrap_or(client);
-        self.memory.favoured = Some(favoured);
-        favoured == client
+        let busy = self.memory.favoured.map(|it| it.filter(is_busy));
+        let is_alone = busy.iter().flatten().all(|it| *it == client);
+        let has_room = self.buffers_used() + bytes + SPARE_BYTES <= self.buffers_max();
+        let favoured = busy[direction as usize].or((is_alone || has_room).then_some(client));
+        self.memory.favoured[direction as usize] = favoured;
+        if let (Direction::Command, Some(first)) = (direction, favoured) {
+            self.wait_behind(first, client);
+        }
+        favoured == Some(client)
+    }
+
+    /// A client that waits for its turn is not idle for as long as the one before it makes progress.
+    fn wait_behind(&mut self, first: ClientId, client: ClientId) {
+        let moved_at = self.clients.get(&first).map(|first| first.moved_at);
+        if let Some((client, moved_at)) = self.clients.get_mut(&client).zip(moved_at) {
+            client.moved_at = client.moved_at.max(moved_at);
+        }
     }
 
     /// Reports how many bytes of an incomplete command the client's connection has buffered.
@@ -213,7 +250,10 @@ impl KvService {
             self.memory.look_at = Some(self.now + LOOK_EVERY);
             let is_idle = |_, client: &Client| {
                 self.now.since(client.moved_at) >= IDLE_MAX
-                    && (client.input_bytes + client.replies.size_bytes() >= SHORT_COMMAND_BYTES
+                    && (client.input_bytes
+                        + client.replies.size_bytes()
+                        + client.replies.published_bytes()
+                        >= SHORT_COMMAND_BYTES
                         || self.machine.owes_memory_of_replies()
                             && client.replies.orphan_bytes(&self.machine) > 0)
             };
@@ -237,6 +277,7 @@ impl KvService {
     fn cost_of(&self, client: &Client) -> usize {
         let has_orphans = self.machine.orphan_bytes() > 0;
         client.buffered_bytes()
+            + client.replies.published_bytes()
             + if has_orphans { client.replies.orphan_bytes(&self.machine) } else { 0 }
     }
 

@@ -23,6 +23,7 @@ mod memory;
 mod notify;
 mod observer;
 mod pipelining;
+mod published;
 mod pubsub;
 mod replicate;
 mod replies;

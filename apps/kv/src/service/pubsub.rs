@@ -15,6 +15,8 @@ use keyspace::position_of;
 use super::client::Client;
 use super::gaps::{MISSED, UNMATCHED};
 use super::index::Cursor;
+use super::published::Published;
+use super::replies::Replies;
 use super::subscriptions::PATTERNS;
 use super::{ClientId, KvService, Output};
 use crate::command::{Command, Local, Message, lower};
@@ -158,16 +160,16 @@ impl KvService {
         text: &Bytes,
     ) -> usize {
         let (mut cursor, mut receivers) = (Cursor::at(position), 0);
+        let mut shared = None;
         while let Some((_, client, _)) = cursor.next(&self.subscribers) {
             if !self.machine.shows(self.clients[&client].login, channel, Some(text)) {
                 continue;
             }
-            let mut parts = Vec::with_capacity(3 + usize::from(pattern.is_some()));
-            parts.push(Reply::text(if pattern.is_some() { "pmessage" } else { "message" }));
-            for part in [pattern, Some(channel), Some(text)].into_iter().flatten() {
-                parts.push(Reply::Bulk(part.clone()));
-            }
-            self.push(client, Reply::Push(parts));
+            let message = shared.get_or_insert_with(|| {
+                let memory = self.memory.published.clone();
+                Published::new(pattern.cloned(), channel.clone(), text.clone(), memory)
+            });
+            self.queue(client, |replies| replies.push_published(message.clone()));
             // One entry can cause thousands of messages for each of thousands of subscribers.
             self.relieve();
             receivers += 1;
@@ -176,11 +178,15 @@ impl KvService {
     }
 
     /// Queues a message for a connection, ahead of the replies to its pending commands.
-    #[inline(never)]
     pub(super) fn push(&mut self, client: ClientId, message: Reply) {
+        self.queue(client, |replies| replies.push(message.into()));
+    }
+
+    #[inline(never)]
+    fn queue(&mut self, client: ClientId, add: impl FnOnce(&mut Replies)) {
         let Some(known) = self.clients.get_mut(&client) else { return };
         self.buffered_bytes -= known.buffered_bytes();
-        known.replies.push(message.into());
+        add(&mut known.replies);
         self.buffered_bytes += known.buffered_bytes();
         if !core::mem::replace(&mut known.is_announced, true) {
             // A subscriber is not idle for having had nothing to read.

@@ -6,9 +6,11 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
 
+use super::published::Published;
 use crate::KvMachine;
 use crate::machine::{Answer, Field, List, Pinned};
 use crate::resp::{self, Protocol, Reply, encode_length};
@@ -28,6 +30,7 @@ enum Pending {
     Raw(Pinned),
     List(Box<List>),
     Other(Box<Reply>),
+    Published(Arc<Published>),
     /// Not a reply: the following ones use this protocol.
     Protocol(Protocol),
 }
@@ -55,6 +58,8 @@ pub struct Replies {
     protocol: Protocol,
     /// Memory used by the replies, in bytes, without the items that they reference.
     bytes: usize,
+    /// Size of the published messages among them, which other clients may share.
+    published_bytes: usize,
 }
 
 impl From<Answer> for Pending {
@@ -83,6 +88,10 @@ impl Pending {
             }
     }
 
+    fn published_bytes(&self) -> usize {
+        if let Pending::Published(message) = self { message.size_bytes() } else { 0 }
+    }
+
     /// The answer, if it is one.
     fn into_answer(self) -> Option<Answer> {
         Some(match self {
@@ -93,7 +102,7 @@ impl Pending {
             Pending::Value(value) | Pending::Raw(value) => Answer::Value(value),
             Pending::List(list) => Answer::List(list),
             Pending::Other(reply) => (*reply).into(),
-            Pending::Protocol(_) => return None,
+            Pending::Published(_) | Pending::Protocol(_) => return None,
         })
     }
 }
@@ -114,6 +123,16 @@ impl Replies {
         self.bytes
     }
 
+    /// Size of the published messages that wait, in bytes.
+    pub fn published_bytes(&self) -> usize {
+        self.published_bytes
+    }
+
+    /// Appends a published message.
+    pub(super) fn push_published(&mut self, message: Arc<Published>) {
+        self.push_pending(Pending::Published(message));
+    }
+
     /// Appends an answer.
     pub fn push(&mut self, answer: Answer) {
         self.push_pending(answer.into());
@@ -131,6 +150,7 @@ impl Replies {
 
     fn push_pending(&mut self, pending: Pending) {
         self.bytes += pending.size_bytes();
+        self.published_bytes += pending.published_bytes();
         match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
             Some(block) => block.push_back(pending),
             None => {
@@ -153,6 +173,7 @@ impl Replies {
             }
         }
         self.bytes -= pending.size_bytes();
+        self.published_bytes -= pending.published_bytes();
         self.progress = Progress::default();
         Some(pending)
     }
@@ -233,6 +254,9 @@ impl Replies {
                     }
                     reply => encode(reply, bytes),
                 },
+                Pending::Published(message) => {
+                    write_published(&mut self.progress, (message, protocol), length, bytes)
+                }
                 Pending::Value(value) => {
                     write_item(&mut self.progress, machine, (value, Field::Value), length, bytes)
                 }
@@ -250,6 +274,21 @@ impl Replies {
             }
         }
     }
+}
+
+/// Encodes more of a published message. Returns whether it is complete.
+#[inline(never)]
+fn write_published(
+    progress: &mut Progress,
+    (message, protocol): (&Published, Protocol),
+    length: usize,
+    bytes: &mut Vec<u8>,
+) -> bool {
+    if mem::replace(&mut progress.parts, 1) == 0 {
+        message.encode_head(protocol, bytes);
+    }
+    let rest = |offset: usize| core::iter::once(&message.text[offset..]);
+    write_bulk(progress, message.text.len(), rest, length, bytes)
 }
 
 /// Encodes more of a list. Returns whether it is complete.

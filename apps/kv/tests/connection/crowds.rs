@@ -37,6 +37,18 @@ fn a_flood_of_notifications_stays_within_the_budget() {
 }
 
 #[test]
+fn subscribers_share_one_copy_of_a_message() {
+    let (mut server, text) = (Server::upgraded(501), "x".repeat(5_000));
+    (2..=501).for_each(|client| drop(server.ask(client, "SUBSCRIBE news")));
+    let idle = server.service.client_bytes();
+    (0..20).for_each(|_| assert_eq!(server.ask(1, &format!("PUBLISH news {text}")), ":500"));
+    assert!(server.service.client_bytes() - idle < 400_000);
+    let expected = format!("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5000\r\n{text}\r\n").repeat(20);
+    assert!((2..=501).all(|client| server.read(client, usize::MAX) == expected.as_bytes()));
+    assert_eq!(server.service.client_bytes(), idle);
+}
+
+#[test]
 fn what_the_socket_has_no_room_for_is_accounted() {
     let mut server = Server::upgraded(2);
     server.ask(2, "SUBSCRIBE news");

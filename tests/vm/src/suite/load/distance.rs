@@ -42,7 +42,7 @@ pub fn operations(world: &mut World) -> Result<()> {
         ["backup", "user"].map(|name| world.folder.join(name).to_string_lossy().into_owned());
     let cluster = &world.boot(&["--memory", "128", "--trace", "100%"])?;
     cluster.under(Condition::RoundTrip(400), 3, || {
-        cluster.run_guest("churn", "web", "")?;
+        cluster.run_guest("churn", "web", "-- 256 20")?;
         let away = nodes_of(cluster, 1, "web")?[0] % 3 + 1;
         let mut stream = Stream::open(cluster, away % 3 + 1, "web")?;
         stream.ask_around(|| cluster.run(&["migrate", "web", "--to", &away.to_string()]))?;

@@ -1,5 +1,7 @@
 //! Readers that cannot keep up do not hold up writers. They get everything, or learn that they have not.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use harness::etcd::{self, Request, Watcher};
 use harness::workloads::Roles;
@@ -12,6 +14,7 @@ const MESSAGES: usize = 3_000;
 const WATCHERS: usize = 200;
 const VALUES: u8 = 12;
 const VALUE_BYTES: usize = 300_000;
+const IDLE_MAX: Duration = Duration::from_millis(base::limits::KV_CLIENT_IDLE_MS);
 
 /// The node of a subscriber is paused while more is published than its link holds.
 pub fn absent_subscriber(world: &mut World) -> Result<()> {
@@ -52,7 +55,12 @@ pub fn slow_watchers(world: &mut World) -> Result<()> {
     let watchers = threads::map(0..WATCHERS, |_| Watcher::new(port, b"key", 3 * TIMEOUT))?;
     let mut writer = etcd::Client::connect(port, TIMEOUT)?;
     for value in 0..VALUES {
+        let started = clock::now();
         writer.call_all(&[Request::put(b"key", &vec![value; VALUE_BYTES])])?.remove(0).message?;
+        ensure!(
+            started.elapsed() < IDLE_MAX,
+            "the writer has waited for the watchers to be dropped"
+        );
     }
     let endings = threads::map(watchers, |mut watcher| {
         for expected in 0..VALUES {
