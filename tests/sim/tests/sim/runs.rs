@@ -13,9 +13,10 @@ use sim::world::Summary;
 /// profile.
 const DRAWN: Range<u64> = 0..60;
 const OF_EACH: Range<u64> = 0..8;
-/// Runs with containers take long, and some ends of a migration come in only one of ten. So these run until
-/// nothing is missing.
-const OF_CONTAINERS: Range<u64> = 0..60;
+/// Some ends of a migration, and a subscriber that misses events, come in only one of ten runs or fewer. So
+/// these profiles run until nothing is missing.
+const WITH_RARE_EVENTS: [Profile; 2] = [Profile::Containers, Profile::Etcd];
+const OF_RARE_EVENTS: Range<u64> = 0..60;
 
 /// The results of all runs, which must be reported in the order of their seeds.
 fn run_all(profile: Option<Profile>, seeds: Range<u64>, jobs: usize) -> Vec<Summary> {
@@ -40,12 +41,12 @@ fn every_fault_fires() {
     counts += &world.check_recovery().counts;
     let (mut world, _) = scenarios::lost_state(1);
     counts += &world.check_recovery().counts;
-    let containers = Options { profile: Some(Profile::Containers), ..Options::default() };
-    for seed in OF_CONTAINERS {
+    for (seed, profile) in OF_RARE_EVENTS.flat_map(|seed| WITH_RARE_EVENTS.map(|it| (seed, it))) {
         if counts.missing(&Kind::all()).is_empty() {
             break;
         }
-        counts += &run(seed, &containers).passed().counts;
+        let options = Options { profile: Some(profile), ..Options::default() };
+        counts += &run(seed, &options).passed().counts;
     }
     assert_eq!(counts.missing(&Kind::all()), [], "\n{counts}");
 }
