@@ -113,8 +113,8 @@ fn long_replies_of_writes_do_not_pile_up() {
     node.commits = true;
 }
 
-#[test]
-fn clients_that_never_read_make_way_for_others() {
+/// Six clients have asked for a long value, and read nothing.
+fn node_with_stalled_readers() -> Node {
     let mut node = Node::new();
     node.fill(0..1, MIB, 0);
     for _ in 0..6 {
@@ -122,6 +122,12 @@ fn clients_that_never_read_make_way_for_others() {
         node.stall(call);
         node.connect(false);
     }
+    node
+}
+
+#[test]
+fn clients_that_never_read_make_way_for_others() {
+    let mut node = node_with_stalled_readers();
     let call = node.open(Range, json!({"key": key(0)}));
     node.wait(13_000);
     assert!(node.clients[0].is_aborted && node.call(call).body.len() > MIB);
@@ -129,13 +135,7 @@ fn clients_that_never_read_make_way_for_others() {
 
 #[test]
 fn clients_that_never_read_do_not_hold_up_long_writes() {
-    let mut node = Node::new();
-    node.fill(0..1, MIB, 0);
-    for _ in 0..6 {
-        let call = node.open(Range, json!({"key": key(0)}));
-        node.stall(call);
-        node.connect(false);
-    }
+    let mut node = node_with_stalled_readers();
     node.run();
     assert!(node.kv.is_short_of_memory());
     let call = node.open(Put, json!({"key": "a", "value": text(200_000)}));
