@@ -21,6 +21,9 @@ const NARROWING_BYTES: usize = 256 * 1024;
 /// … and beyond this, calls that add to it fail. Stopping the client would also stop the calls that they
 /// wait for.
 const UNREAD_MAX_BYTES: usize = 1024 * 1024;
+/// Under pressure, input is taken in pieces of this size. A request that has to wait then stays in the socket,
+/// and thousands of them fit.
+const RATIONED_BYTES: usize = 1024;
 /// Empty lists keep room for so many entries.
 const KEPT_ENTRIES: usize = 16;
 
@@ -71,7 +74,10 @@ impl Connection {
     /// Takes bytes from the client, and returns how many. The owner polls the events and offers the rest
     /// again. If none is taken even then, it waits for output to leave, a message to be taken or a call to
     /// end.
-    pub fn receive(&mut self, bytes: &[u8], now: Instant) -> usize {
+    pub fn receive(&mut self, mut bytes: &[u8], now: Instant) -> usize {
+        if self.pools.may_hold_back() {
+            bytes = &bytes[..bytes.len().min(RATIONED_BYTES)];
+        }
         let serial = match &mut self.wire {
             Wire::Http1(serial) => serial,
             Wire::Http2(http2) => return http2.receive(bytes, now),
@@ -172,6 +178,12 @@ impl Connection {
         self.pools.wanted_bytes()
     }
 
+    /// Whether a message waits because of the pressure.
+    #[inline]
+    pub fn is_held_back(&self) -> bool {
+        self.pools.pressure != Pressure::None && self.wanted_bytes() > 0
+    }
+
     /// Makes long messages wait, or lets them begin with the next poll. The owner should not receive more
     /// while one waits because of this.
     pub fn set_pressure(&mut self, pressure: Pressure) {
@@ -211,14 +223,17 @@ impl Connection {
         match &mut self.wire {
             Wire::Http1(serial) => {
                 let call = serial.call;
-                if let Some(head) = serial.head.take() {
-                    return Some(self.open(Call::new(call, StreamId::FIRST, false), head));
+                if let Some((head, body_bytes)) = serial.head.take() {
+                    let mut call = Call::new(call, StreamId::FIRST, false);
+                    call.inbox.expect(body_bytes);
+                    return Some(self.open(call, head));
                 }
                 core::mem::take(&mut serial.is_readable).then(|| self.read(call))?;
             }
             Wire::Http2(http2) => match http2.poll_event()? {
-                http2::Event::Request { stream, head, is_end, .. } => {
+                http2::Event::Request { stream, head, content_length, is_end } => {
                     let mut call = Call::new(id(stream), stream, is_end);
+                    call.inbox.expect(content_length);
                     call.is_grpc = is_grpc(&head);
                     return Some(self.open(call, head));
                 }

@@ -39,9 +39,9 @@ pub enum Pressure {
     /// All messages may begin.
     #[default]
     None,
-    /// Those of more than 16 KiB wait.
+    /// Those of 16 KiB or more wait, and JSON of unknown size.
     Some,
-    /// Those of more than 4 KiB wait, and all JSON.
+    /// Those of more than 4 KiB wait too.
     High,
 }
 
@@ -53,10 +53,16 @@ impl Pools {
     fn has_room(&self, bytes: usize) -> bool {
         let is_allowed = match self.pressure {
             Pressure::None => true,
-            Pressure::Some => bytes <= SMALL_MAX_BYTES,
+            Pressure::Some => bytes < SMALL_MAX_BYTES,
             Pressure::High => bytes <= SMALL_MAX_BYTES / 4,
         };
         is_allowed && self.used_bytes[pool_of(bytes)] + bytes <= POOL_BYTES[pool_of(bytes)]
+    }
+
+    /// Whether the next bytes may belong to a message that will have to wait for the owner's memory.
+    #[inline]
+    pub fn may_hold_back(&self) -> bool {
+        self.pressure != Pressure::None && self.used_bytes[pool_of(MESSAGE_MAX_BYTES)] == 0
     }
 
     /// The size of the next messages that wait.
@@ -97,6 +103,8 @@ enum State {
 pub struct Inbox {
     call: CallId,
     state: State,
+    /// What a message in JSON reserves when it begins.
+    json_bytes: usize,
     reserved_bytes: usize,
     is_waiting: bool,
     /// Whether the end of the request has been read.
@@ -105,7 +113,23 @@ pub struct Inbox {
 
 impl Inbox {
     pub fn new(call: CallId, has_ended: bool) -> Inbox {
-        Inbox { call, state: State::Between, reserved_bytes: 0, is_waiting: false, has_ended }
+        Inbox {
+            call,
+            state: State::Between,
+            json_bytes: SMALL_MAX_BYTES,
+            reserved_bytes: 0,
+            is_waiting: false,
+            has_ended,
+        }
+    }
+
+    /// Takes the announced size of the body, in bytes. A message is rarely longer than its JSON.
+    #[inline]
+    pub fn expect(&mut self, body_bytes: Option<u64>) {
+        if let Some(bytes) = body_bytes {
+            self.json_bytes =
+                bytes.clamp(JSON_PIECE_BYTES as u64, MESSAGE_MAX_BYTES as u64) as usize;
+        }
     }
 
     /// Takes as much off the front of `data` as it can.
@@ -174,7 +198,7 @@ impl Inbox {
         Ok(())
     }
 
-    /// JSON does not tell its size, so it counts as small until it turns out to be large.
+    /// JSON of unknown size counts as small until it turns out to be large.
     #[inline(never)]
     fn read_json(
         &mut self,
@@ -184,7 +208,7 @@ impl Inbox {
     ) -> Result<(), Failure> {
         let State::Json(json) = &mut self.state else {
             self.state = State::Json(Box::new(FromJson::new(method.request)));
-            self.reserve(SMALL_MAX_BYTES, pools);
+            self.reserve(self.json_bytes, pools);
             return Ok(());
         };
         let taken = json.read(&data[..data.len().min(JSON_PIECE_BYTES)]);

@@ -20,9 +20,10 @@ pub const PREFACE_HEAD: &[u8] = http2::PREFACE.split_at(18).0;
 pub struct Serial {
     /// The start of a head or of trailers.
     block: Vec<u8>,
-    /// The latest request, and its head until that is taken.
+    /// The latest request.
     pub call: CallId,
-    pub head: Option<RequestHead>,
+    /// Its head and the announced size of its body, until they are taken.
+    pub head: Option<(RequestHead, Option<u64>)>,
     version: Version,
     pub decoder: Decoder,
     pub body: Vec<u8>,
@@ -105,7 +106,7 @@ impl Serial {
                 self.call.0 += 1;
                 self.is_closing = persistence == Persistence::Close || self.call.0 == u32::MAX;
                 (self.version, self.decoder) = (request.version, Decoder::new(request.framing));
-                (self.head, self.is_serving) = (Some(request.head), true);
+                (self.head, self.is_serving) = (Some((request.head, request.framing.length)), true);
             }
         }
         Ok(taken)

@@ -34,7 +34,6 @@ pub(super) struct Client {
     pub(super) response_bytes: usize,
     /// The part of `call_bytes` for writes that wait for room in the log.
     queued_bytes: usize,
-    pressure: Pressure,
     /// What the store has been told: the memory in transit, and that at rest.
     pub(super) charged: (usize, usize),
     pub(super) has_moved: bool,
@@ -55,7 +54,6 @@ impl Client {
             call_bytes: 0,
             response_bytes: 0,
             queued_bytes: 0,
-            pressure: Pressure::None,
             charged: (0, 0),
             has_moved: false,
             is_touched: false,
@@ -88,45 +86,36 @@ impl Client {
     /// Decides how much memory the connection may take now. Returns whether it may receive.
     #[inline]
     pub(super) fn ration(&mut self, kv: &mut KvService) -> bool {
-        let is_short = kv.is_short_of_memory();
-        let may_receive = match is_short {
+        let (may_receive, pressure) = match kv.is_short_of_memory() {
             true => self.take_turn(kv),
-            false => self.queued_bytes < QUEUED_MAX_BYTES,
+            false => (self.queued_bytes < QUEUED_MAX_BYTES, Pressure::None),
         };
-        if !is_short {
-            self.pressure = Pressure::None;
-        }
-        self.connection.set_pressure(self.pressure);
+        self.connection.set_pressure(pressure);
         // A client that the node keeps waiting is not idle.
         self.has_moved |= self.queued_bytes > 0 || self.awaits_memory();
         may_receive
     }
 
-    /// While memory is short, one client at a time gets it for a long request.
+    /// While memory is short, one client at a time gets it for a long request. Returns whether this one
+    /// may receive, and which of its requests may begin.
     #[cold]
-    fn take_turn(&mut self, kv: &mut KvService) -> bool {
+    fn take_turn(&self, kv: &mut KvService) -> (bool, Pressure) {
         let wanted = self.connection.wanted_bytes();
         // A client that only has output must be heard, because it widens its windows as it reads.
         let may_receive = self.queued_bytes == 0
             && kv.may_buffer(self.id, self.connection.input_bytes() + wanted);
-        self.pressure = match () {
+        let pressure = match () {
             () if may_receive && wanted > 0 => Pressure::None,
             () if kv.is_nearly_out_of_memory() => Pressure::High,
             () => Pressure::Some,
         };
-        may_receive
-    }
-
-    /// Whether a request waits until the node has more memory. JSON may do so halfway.
-    #[inline]
-    pub(super) fn wants_memory(&self) -> bool {
-        self.pressure != Pressure::None && self.connection.wanted_bytes() > 0
+        (may_receive, pressure)
     }
 
     /// Whether a request waits for memory, and none is being received.
     #[inline]
     pub(super) fn awaits_memory(&self) -> bool {
-        self.wants_memory() && self.connection.input_bytes() < RESTING_CALL_BYTES
+        self.connection.is_held_back() && self.connection.input_bytes() < RESTING_CALL_BYTES
     }
 
     /// Handles what has happened on the connection. Returns whether that was anything.

@@ -142,7 +142,7 @@ impl Server {
                 break client.charge(kv, now);
             }
         }
-        if (!may_receive || client.wants_memory())
+        if (!may_receive || client.connection.is_held_back())
             && !core::mem::replace(&mut client.is_starved, true)
         {
             self.starved.push(id);

@@ -143,15 +143,20 @@ fn clients_that_never_read_do_not_hold_up_long_writes() {
     node.gets(call, json!([{"header": {}}]));
 }
 
-#[test]
-fn clients_that_wait_for_their_turn_are_not_idle() {
+/// Many clients put a long value at once, while the log commits once a second for a minute.
+fn put_together(clients: usize, value_bytes: usize, is_json: bool, announces_size: bool) {
     let mut node = Node::new();
     node.put("a", "");
-    (node.is_json, node.commits) = (true, false);
-    let calls = [0; 100].map(|_| {
+    (node.is_json, node.commits) = (is_json, false);
+    let request = json!({"key": "a", "value": text(value_bytes)});
+    if announces_size {
+        let bytes = r#"{"key":"YQ==","value":""}"#.len() + value_bytes.div_ceil(3) * 4;
+        node.field = Some(("content-length", bytes.to_string()));
+    }
+    let calls = Vec::from_iter((0..clients).map(|_| {
         node.connect(false);
-        node.open(Put, json!({"key": "a", "value": text(100_000)}))
-    });
+        node.open(Put, request.clone())
+    }));
     for _ in 0..60 {
         node.wait(1_000);
         node.commits = true;
@@ -159,7 +164,20 @@ fn clients_that_wait_for_their_turn_are_not_idle() {
         node.commits = false;
     }
     node.commits = true;
-    node.wait(1_000);
+    node.wait(20_000);
     assert_eq!(node.kv.evicted(), 0);
     calls.iter().for_each(|call| _ = node.gets(*call, json!([{"header": {}}])));
+}
+
+#[test]
+fn clients_that_wait_for_their_turn_are_not_idle() {
+    put_together(100, 100_000, true, false);
+}
+
+#[test]
+fn requests_that_wait_for_memory_stay_in_their_sockets() {
+    put_together(400, 40_000, false, false);
+    put_together(400, 40_000, true, false);
+    put_together(400, 40_000, true, true);
+    put_together(400, 10_000, true, true);
 }

@@ -163,7 +163,7 @@ impl KvService {
             client.transaction.as_deref().map_or(-1, Queue::len),
             client.input_bytes,
             client.slots.len() + client.replies.len(),
-            client.replies.size_bytes() + client.replies.published_bytes(),
+            client.replies.total_bytes(),
             client.buffered_bytes() + client.replies.published_bytes(),
             self.user_name(client),
             client.protocol.number(),

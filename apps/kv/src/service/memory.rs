@@ -250,10 +250,7 @@ impl KvService {
             self.memory.look_at = Some(self.now + LOOK_EVERY);
             let is_idle = |_, client: &Client| {
                 self.now.since(client.moved_at) >= IDLE_MAX
-                    && (client.input_bytes
-                        + client.replies.size_bytes()
-                        + client.replies.published_bytes()
-                        >= SHORT_COMMAND_BYTES
+                    && (client.input_bytes + client.replies.total_bytes() >= SHORT_COMMAND_BYTES
                         || self.machine.owes_memory_of_replies()
                             && client.replies.orphan_bytes(&self.machine) > 0)
             };

@@ -123,6 +123,11 @@ impl Replies {
         self.bytes
     }
 
+    /// The same with the published messages that wait, which subscribers share.
+    pub fn total_bytes(&self) -> usize {
+        self.bytes + self.published_bytes
+    }
+
     /// Size of the published messages that wait, in bytes.
     pub fn published_bytes(&self) -> usize {
         self.published_bytes
