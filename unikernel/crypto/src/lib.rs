@@ -38,7 +38,7 @@
 //! deterministic (RFC 8032), and constant-time with respect to the secret. Verification does not involve
 //! secrets.
 #![cfg_attr(not(test), no_std)]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 extern crate alloc;
 
@@ -56,7 +56,9 @@ mod small_order;
 mod statement;
 mod tables;
 
-pub use cipher::{Cipher, Forged, TAG_BYTES, lanes};
+#[cfg(target_arch = "x86_64")]
+pub use cipher::avx2::enable_avx2;
+pub use cipher::{Cipher, Forged, TAG_BYTES};
 pub use digest::{DIGEST_BYTES, Digest, Hasher};
 pub use exchange::{public_key, shared_secret};
 pub use handshake::{Established, Greeting, Handshake};

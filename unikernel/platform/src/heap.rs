@@ -6,7 +6,7 @@ use core::alloc::{GlobalAlloc, Layout};
 use core::ptr::{NonNull, null_mut};
 
 use spin::Mutex;
-use x86_64::instructions::interrupts::without_interrupts;
+use x86_64::instructions::interrupts;
 
 /// The global allocator.
 struct Global(Mutex<heap::Heap>);
@@ -15,11 +15,19 @@ struct Global(Mutex<heap::Heap>);
 static HEAP: Global = Global(Mutex::new(heap::Heap::new()));
 
 impl Global {
-    /// Needs a lock, because the kernel's interrupt handlers may switch tasks until a node disables
-    /// interrupts.
+    /// The kernel's interrupt handlers may switch tasks until a node disables interrupts for good.
     #[inline]
     fn with<T>(&self, work: impl FnOnce(&mut heap::Heap) -> T) -> T {
-        without_interrupts(|| work(&mut self.0.lock()))
+        // An emulated processor takes long to read its flags.
+        let were_enabled = crate::interrupts::may_be_enabled() && interrupts::are_enabled();
+        if were_enabled {
+            interrupts::disable();
+        }
+        let result = work(&mut self.0.lock());
+        if were_enabled {
+            interrupts::enable();
+        }
+        result
     }
 }
 
@@ -54,10 +62,12 @@ pub(crate) unsafe fn give(start: NonNull<u8>, bytes: usize) {
 
 // SAFETY: the heap gives each block to one caller only, with the size and alignment that it asks for.
 unsafe impl GlobalAlloc for Global {
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.with(|heap| heap.allocate(layout)).map_or(null_mut(), NonNull::as_ptr)
     }
 
+    #[inline(never)]
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
         if let Some(memory) = NonNull::new(memory) {
             // SAFETY: the caller had it from here, with this layout.

@@ -2,13 +2,18 @@
 
 use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
 
-use raw_cpuid::{CpuId, Hypervisor};
+use raw_cpuid::{CpuId, CpuIdReader, Hypervisor};
+use x86_64::registers::control::{Cr4, Cr4Flags};
 use x86_64::registers::xcontrol::{XCr0, XCr0Flags};
 
-/// Lets checksums, digests and the cipher use the processor's instructions, unless it is emulated: QEMU's
-/// translator computes `crc32` bit by bit, and calls a helper for most vector instructions.
+/// Lets the cipher, checksums and digests use the processor's instructions. On an emulated processor only the
+/// cipher does: QEMU's translator computes `crc32` bit by bit, and calls a helper for those of SHA-256.
 pub fn choose() {
     let cpuid = CpuId::new();
+    if cpuid.get_extended_feature_info().is_some_and(|it| it.has_avx2()) && enable_avx(&cpuid) {
+        // SAFETY: the processor has AVX2, and its registers are enabled.
+        unsafe { crypto::enable_avx2() };
+    }
     let is_emulated =
         cpuid.get_hypervisor_info().is_some_and(|it| it.identify() == Hypervisor::QEMU);
     if is_emulated || !cpuid.get_feature_info().is_some_and(|it| it.has_sse41() && it.has_sse42()) {
@@ -19,18 +24,24 @@ pub fn choose() {
     if cpuid.get_extended_feature_info().is_some_and(|it| it.has_sha()) {
         cpufeatures::enable_sha();
     }
-    if cpuid.get_extended_feature_info().is_some_and(|it| it.has_avx2())
-        && cpuid.get_feature_info().is_some_and(|it| it.has_oxsave())
-        && XCr0::read().contains(XCr0Flags::AVX)
-    {
-        // SAFETY: the processor has AVX2, and the kernel has enabled its registers.
-        crypto::lanes::accelerate(|state, text| unsafe { chacha20(state, text) });
-    }
 }
 
-#[target_feature(enable = "avx2")]
-fn chacha20(state: &[u32; 16], text: &mut [u8; 512]) {
-    crypto::lanes::apply_batch(state, text);
+/// Enables the registers of AVX on this processor, if it has them. Nothing needs to save them: there is one
+/// task, and interrupts only arrive while it halts.
+fn enable_avx(cpuid: &CpuId<impl CpuIdReader>) -> bool {
+    // QEMU's translator hangs a processor that enables XSAVE without XSAVEOPT. Real ones with AVX2 have both.
+    let is_possible = cpuid.get_feature_info().is_some_and(|it| it.has_xsave() && it.has_avx())
+        && cpuid
+            .get_extended_state_info()
+            .is_some_and(|it| it.has_xsaveopt() && it.xcr0_supports_avx_256());
+    if is_possible {
+        // SAFETY: the processor supports these bits, which only allow more instructions.
+        unsafe {
+            Cr4::update(|flags| flags.insert(Cr4Flags::OSXSAVE));
+            XCr0::write(XCr0Flags::X87 | XCr0Flags::SSE | XCr0Flags::AVX);
+        }
+    }
+    is_possible
 }
 
 #[target_feature(enable = "sse4.2")]

@@ -133,6 +133,13 @@ pub(crate) fn call_message(processor: usize, apic_id: u8) -> Message {
     message_to(apic_id, call_vector(processor))
 }
 
+/// Whether the caller may be interrupted. After [`Interrupts::install`], only a halt is. Other processors run
+/// the kernel for longer.
+#[inline]
+pub(crate) fn may_be_enabled() -> bool {
+    cfg!(feature = "smp") || !TABLE.is_completed()
+}
+
 /// The vector for interrupting a processor.
 #[cfg(feature = "smp")]
 pub(crate) fn call_vector(processor: usize) -> u8 {

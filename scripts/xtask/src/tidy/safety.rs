@@ -26,6 +26,7 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
     ("tests/fuzz/src/targets/pci.rs", "a device at an address that is ours"),
     ("tests/guests/src/bin/server.rs", "a listener is made from a descriptor's number"),
     ("tests/guests/src/bin/worker.rs", "a listener is made from a descriptor's number"),
+    ("unikernel/crypto/src/cipher/", "not every processor has its vector instructions"),
     ("unikernel/heap/", "memory is handed out by it"),
     ("unikernel/mem/", "memory is copied by address"),
     ("unikernel/platform/", "the machine itself"),

@@ -4,7 +4,9 @@
 //! more than computing it. So this joins the two algorithms itself, and a test compares it with that crate.
 
 mod authenticator;
-pub mod lanes;
+#[cfg(target_arch = "x86_64")]
+pub mod avx2;
+mod batch;
 
 use core::fmt;
 
@@ -16,7 +18,7 @@ use zeroize::Zeroizing;
 
 use crate::KEY_BYTES;
 use authenticator::Authenticator;
-use lanes::{APPLY_BATCH, ApplyBatch, BATCH_BYTES};
+use batch::{APPLY_BATCH, ApplyBatch, BATCH_BYTES};
 
 /// Size of the tag that authenticates a message.
 pub const TAG_BYTES: usize = 16;
@@ -65,11 +67,11 @@ impl Cipher {
         nonce: &[u8; NONCE_BYTES],
         text: &mut [u8],
     ) -> usize {
-        let mut state = Zeroizing::new(lanes::state(&self.0, 1, nonce));
+        let mut state = Zeroizing::new(batch::state(&self.0, 1, nonce));
         let (batches, rest) = text.as_chunks_mut();
         for batch in &mut *batches {
             apply_batch(&state, batch);
-            state[lanes::COUNTER] += (BATCH_BYTES / BLOCK_BYTES) as u32;
+            state[batch::COUNTER] += (BATCH_BYTES / BLOCK_BYTES) as u32;
         }
         if rest.len() < BATCH_MIN_BYTES {
             return batches.len() * BATCH_BYTES;
@@ -187,8 +189,15 @@ mod tests {
     #[test]
     fn it_agrees_with_the_library_at_every_length() {
         compare_with_the_library();
-        lanes::accelerate(lanes::apply_batch);
-        compare_with_the_library();
+        #[cfg(target_arch = "x86_64")]
+        if std::is_x86_feature_detected!("avx2") {
+            #[expect(unsafe_code, reason = "not every processor has these instructions")]
+            // SAFETY: this one has.
+            unsafe {
+                avx2::enable_avx2();
+            }
+            compare_with_the_library();
+        }
     }
 
     fn compare_with_the_library() {
