@@ -1,5 +1,6 @@
 //! Links over wires that lose, duplicate, reorder and corrupt frames.
 
+mod distance;
 mod paths;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ struct Network {
     loss: u64,
     duplication: u64,
     corruption: u64,
+    delay_min: Duration,
     delay_max: Duration,
     /// Longer packets vanish.
     mtu: usize,
@@ -53,6 +55,7 @@ impl Network {
             loss: 0,
             duplication: 0,
             corruption: 0,
+            delay_min: Duration::from_micros(50),
             delay_max: Duration::from_millis(1),
             mtu: 1500,
             drops_probes: false,
@@ -86,7 +89,7 @@ impl Network {
                     let position = self.prng.below(bytes.len() as u64) as usize;
                     bytes[position] ^= 1 << self.prng.below(8);
                 }
-                let delay = self.prng.duration_between(Duration::from_micros(50), self.delay_max);
+                let delay = self.prng.duration_between(self.delay_min, self.delay_max);
                 self.frames += 1;
                 self.queue.insert((self.now + delay, self.frames), (to, bytes));
             }
