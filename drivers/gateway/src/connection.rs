@@ -20,8 +20,9 @@ use crate::uplink::{Outbox, unless_blocked};
 /// As much as the largest buffers of a node, so that the gateway is not what limits a transfer.
 const RECEIVE_BYTES: usize = 32 * 1024;
 const SEND_BYTES: usize = 32 * 1024;
-/// A client's next request usually carries the acknowledgement of a reply, which saves the node a frame.
-const ACK_DELAY: Duration = Duration::from_millis(10);
+/// A client's next request usually carries the acknowledgement of a reply, which saves the node a frame. It
+/// waits as long as Linux does, because separate acknowledgements make a busy host slower still.
+const ACK_DELAY: Duration = Duration::from_millis(40);
 /// A segment of this size may have filled the node's send buffer, so its acknowledgement waits less.
 const LONG_SEGMENT_BYTES: usize = 256;
 const LONG_SEGMENT_ACK_DELAY: Duration = Duration::from_millis(1);

@@ -23,7 +23,8 @@ const TABLE_BYTES: usize = 160;
 pub const CONNECTION_BYTES: usize =
     size_of::<Connection>() + size_of::<SocketStorage<'_>>() + TABLE_BYTES + 2 * SMALL_BYTES;
 /// Most replies are ready within this time and carry the acknowledgement, which saves half of the frames.
-pub(super) const ACK_DELAY: Duration = Duration::from_millis(20);
+/// It is as long as in Linux, because separate acknowledgements make a busy node slower still.
+pub(super) const ACK_DELAY: Duration = Duration::from_millis(40);
 /// The keep-alive interval with large buffers …
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// … and with others: there may be so many of these that their probes would keep the node busy.
