@@ -21,8 +21,8 @@ const NARROWING_BYTES: usize = 256 * 1024;
 /// … and beyond this, calls that add to it fail. Stopping the client would also stop the calls that they
 /// wait for.
 const UNREAD_MAX_BYTES: usize = 1024 * 1024;
-/// Under pressure, input is taken in pieces of this size. A request that has to wait then stays in the socket,
-/// and thousands of them fit.
+/// Under pressure, input is taken in pieces of this size. A request that has to wait then stays in the
+/// socket, and thousands of them fit.
 const RATIONED_BYTES: usize = 1024;
 /// Empty lists keep room for so many entries.
 const KEPT_ENTRIES: usize = 16;
