@@ -9,12 +9,14 @@ use harness::{resp, wait};
 use crate::world::World;
 
 const CLIENTS: usize = 64;
+/// Between that of release 0.3.0, which is 25 or more, and the usual 14, with room for a noisy host.
+const SLOWDOWN_MAX: usize = 20;
 
 /// The cost of a write grows about as the number of nodes does.
 pub fn writes(world: &mut World) -> Result<()> {
     let (few, many) = (count_writes(world, "3")?, count_writes(world, "32")?);
     println!("3 nodes have taken {few} writes, and 32 nodes {many}");
-    ensure!(25 * many >= few, "32 nodes are too slow");
+    ensure!(SLOWDOWN_MAX * many >= few, "32 nodes are too slow");
     Ok(())
 }
 
