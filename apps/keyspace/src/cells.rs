@@ -74,6 +74,14 @@ pub struct ChainEnd {
     at: usize,
 }
 
+/// A place in a chain, which saves a reader of consecutive parts from following the chain from its start each
+/// time. The default is that start. It is valid for one chain, for as long as that exists.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Bookmark {
+    cell: Option<CellId>,
+    cells_before: u32,
+}
+
 /// Number of cells for this many bytes, at least one.
 pub const fn cells_for(bytes: usize) -> usize {
     if bytes == 0 { 1 } else { bytes.div_ceil(CONTENT_BYTES) }
@@ -229,6 +237,28 @@ impl Cells {
         Pieces { cells: self, cell, at, length }
     }
 
+    /// The same from a bookmark, which moves to `offset`.
+    ///
+    /// # Panics
+    /// If the bookmark is beyond `offset`.
+    #[inline]
+    pub fn pieces_at(
+        &self,
+        bookmark: &mut Bookmark,
+        first: CellId,
+        offset: usize,
+        length: usize,
+    ) -> Pieces<'_> {
+        let skipped = bookmark.cells_before as usize * CONTENT_BYTES;
+        let rest = offset.checked_sub(skipped).expect("a bookmark only moves forward");
+        let pieces = self.pieces(bookmark.cell.unwrap_or(first), rest, length);
+        if pieces.cell.is_some() {
+            *bookmark =
+                Bookmark { cell: pieces.cell, cells_before: (offset / CONTENT_BYTES) as u32 };
+        }
+        pieces
+    }
+
     /// Frees a chain. Returns its number of cells.
     pub fn release(&mut self, first: CellId) -> usize {
         if self.clearance.is_some() {
@@ -331,6 +361,21 @@ mod tests {
                 cells.release(*first);
             }
             prop_assert_eq!(cells.used(), 0);
+        }
+    }
+
+    #[test]
+    fn a_reader_with_a_bookmark_gets_the_same_bytes() {
+        let mut cells = Cells::new(100).unwrap();
+        let bytes = Vec::from_iter((0..1_200_u32).map(|at| (at % 251) as u8));
+        let first = store(&mut cells, &bytes);
+        for portion in [1, 59, 60, 61, 500] {
+            let mut bookmark = Bookmark::default();
+            for offset in (0..=bytes.len()).step_by(portion) {
+                let rest = cells.pieces_at(&mut bookmark, first, offset, bytes.len() - offset);
+                assert!(rest.flatten().eq(&bytes[offset..]), "{portion}, {offset}");
+            }
+            assert!(bookmark.cells_before >= 16, "it has followed the reader");
         }
     }
 

@@ -13,7 +13,9 @@ use core::cmp::Ordering;
 
 use base::{LogIndex, limits};
 
-use super::cells::{CONTENT_BYTES, CellId, Cells, ChainEnd, LINK_BYTES, Pieces, cells_for};
+use super::cells::{
+    Bookmark, CONTENT_BYTES, CellId, Cells, ChainEnd, LINK_BYTES, Pieces, cells_for,
+};
 
 const CHAIN: usize = LINK_BYTES;
 const LEFT: usize = 8;
@@ -268,6 +270,18 @@ impl Cells {
     #[inline]
     pub fn value_part(&self, item: CellId, start: usize, length: usize) -> Pieces<'_> {
         self.pieces(item, HEAD_BYTES + self.key_bytes(item) + start, length)
+    }
+
+    /// The same for a reader of consecutive parts. See [`Cells::pieces_at`].
+    #[inline]
+    pub fn value_part_at(
+        &self,
+        bookmark: &mut Bookmark,
+        item: CellId,
+        start: usize,
+        length: usize,
+    ) -> Pieces<'_> {
+        self.pieces_at(bookmark, item, HEAD_BYTES + self.key_bytes(item) + start, length)
     }
 
     /// Appends a part of an item's value to a chain.

@@ -23,7 +23,7 @@ mod tree;
 mod undo;
 mod walk;
 
-pub use cells::{CELL_BYTES, CONTENT_BYTES, CellId, Cells, Pieces};
+pub use cells::{Bookmark, CELL_BYTES, CONTENT_BYTES, CellId, Cells, Pieces};
 pub use extension::Metadata;
 pub use hash::position_of;
 pub use history::{CHANGES_MAX, Change, Revisions};

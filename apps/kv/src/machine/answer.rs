@@ -6,7 +6,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use keyspace::{CELL_BYTES, CellId, Pieces};
+use keyspace::{Bookmark, CELL_BYTES, CellId, Pieces};
 
 use super::KvMachine;
 use crate::resp::Reply;
@@ -97,14 +97,21 @@ impl KvMachine {
         }
     }
 
-    /// An item's key or value, starting at `offset`, in pieces.
-    pub fn read_from(&self, item: &Pinned, field: Field, offset: usize) -> Pieces<'_> {
+    /// An item's key or value, starting at `offset`, in pieces. The bookmark is new, or from an earlier part
+    /// of the same value.
+    pub fn read_from(
+        &self,
+        item: &Pinned,
+        field: Field,
+        offset: usize,
+        bookmark: &mut Bookmark,
+    ) -> Pieces<'_> {
         let cells = self.keyspace.cells();
         match field {
             Field::Key => cells.key_from(item.item, offset),
             Field::Value => {
                 let (start, length) = (item.start as usize, item.length as usize);
-                cells.value_part(item.item, start + offset, length - offset)
+                cells.value_part_at(bookmark, item.item, start + offset, length - offset)
             }
         }
     }
@@ -149,7 +156,8 @@ impl KvMachine {
     pub fn resolve(&mut self, answer: Answer) -> Reply {
         let copy = |item: &Pinned, field| {
             let mut bytes = Vec::with_capacity(self.length_of(item, field));
-            self.read_from(item, field, 0).for_each(|piece| bytes.extend_from_slice(piece));
+            self.read_from(item, field, 0, &mut Bookmark::default())
+                .for_each(|piece| bytes.extend_from_slice(piece));
             Reply::Bulk(bytes.into())
         };
         let reply = match answer {

@@ -10,6 +10,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
 
+use keyspace::Bookmark;
+
 use super::published::Published;
 use crate::KvMachine;
 use crate::machine::{Answer, Field, List, Pinned};
@@ -43,7 +45,9 @@ struct Progress {
     /// Number of parts that are complete. The header of a list counts as one.
     parts: usize,
     /// Number of encoded bytes of the current part. `None` before its header is encoded.
-    offset: Option<usize>,
+    offset: Option<u32>,
+    /// Where the last portion of the current part began, if that is an item.
+    bookmark: Bookmark,
 }
 
 /// The queue of unsent replies.
@@ -266,9 +270,12 @@ impl Replies {
                     write_item(&mut self.progress, machine, (value, Field::Value), length, bytes)
                 }
                 Pending::Raw(value) => {
-                    let offset = self.progress.offset.get_or_insert(0);
-                    *offset += copy(machine.read_from(value, Field::Value, *offset), length, bytes);
-                    *offset == machine.length_of(value, Field::Value)
+                    let offset = self.progress.offset.unwrap_or(0) as usize;
+                    let rest =
+                        machine.read_from(value, Field::Value, offset, &mut self.progress.bookmark);
+                    let offset = offset + copy(rest, length, bytes);
+                    self.progress.offset = Some(offset as u32);
+                    offset == machine.length_of(value, Field::Value)
                 }
                 Pending::List(list) => {
                     write_list(&mut self.progress, machine, (list, protocol), length, bytes)
@@ -338,8 +345,13 @@ fn write_item(
     length: usize,
     bytes: &mut Vec<u8>,
 ) -> bool {
-    let rest = |offset| machine.read_from(item, field, offset);
-    write_bulk(progress, machine.length_of(item, field), rest, length, bytes)
+    let mut bookmark = mem::take(&mut progress.bookmark);
+    let rest = |offset| machine.read_from(item, field, offset, &mut bookmark);
+    let is_done = write_bulk(progress, machine.length_of(item, field), rest, length, bytes);
+    if !is_done {
+        progress.bookmark = bookmark;
+    }
+    is_done
 }
 
 /// Encodes more of a bulk string. Returns whether it is complete.
@@ -353,10 +365,10 @@ fn write_bulk<'a, I: Iterator<Item = &'a [u8]>>(
     let mut offset = progress.offset.take().unwrap_or_else(|| {
         encode_length('$', data_bytes, bytes);
         0
-    });
+    }) as usize;
     offset += copy(rest(offset), length, bytes);
     if offset < data_bytes {
-        progress.offset = Some(offset);
+        progress.offset = Some(offset as u32);
         return false;
     }
     bytes.extend_from_slice(b"\r\n");
