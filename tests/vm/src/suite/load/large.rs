@@ -9,7 +9,7 @@ use harness::{resp, wait};
 use crate::world::World;
 
 const CLIENTS: usize = 64;
-/// Between that of release 0.3.0, which is 25 or more, and the usual 14, with room for a noisy host.
+/// The usual factor is 14, and this leaves room for a noisy host. Release 0.3.0 often exceeds it.
 const SLOWDOWN_MAX: usize = 20;
 
 /// The cost of a write grows about as the number of nodes does.
