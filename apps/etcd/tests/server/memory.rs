@@ -164,7 +164,7 @@ fn put_together(clients: usize, value_bytes: usize, is_json: bool, announces_siz
         node.commits = false;
     }
     node.commits = true;
-    node.wait(20_000);
+    node.wait(1_000);
     assert_eq!(node.kv.evicted(), 0);
     calls.iter().for_each(|call| _ = node.gets(*call, json!([{"header": {}}])));
 }
