@@ -87,6 +87,8 @@ pub(crate) struct History {
     pub(crate) revisions: Revisions,
     /// All changes after this revision are still in memory.
     pub(crate) freed: u64,
+    /// No ordered key that is in memory was written after this revision.
+    pub(crate) last_written: u64,
     /// Readers need the changes after this revision.
     held: Option<u64>,
 }
@@ -233,6 +235,11 @@ impl Keyspace {
         self.history.drop_through(&self.cells, revision.0);
         self.history.revisions.current = revision.0.max(1);
         self.history.freed = revision.0;
+    }
+
+    /// Whether an ordered key that still exists may have been written by this revision or a later one.
+    pub fn may_have_written_since(&self, revision: u64) -> bool {
+        self.history.last_written >= revision
     }
 
     /// The number of changes in the history.

@@ -72,6 +72,7 @@ impl Keyspace {
     pub(crate) fn supersede(&mut self, before: Option<CellId>, item: CellId, lease: u64) {
         let cells = &mut self.cells;
         let index = self.index;
+        self.history.last_written = index.0;
         let Some(before) = before else {
             cells.extend(item, Metadata { created: index.0, version: 1, lease });
             return self.enter(item);

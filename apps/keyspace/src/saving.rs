@@ -141,6 +141,9 @@ impl Keyspace {
         require(written_by == 0 || self.numbered(written_by).is_some_and(|it| it.1.new.is_none()))?;
         let is_free = self.numbered(ended_by).is_some_and(|it| it.1.old.is_none());
         require(ended_by == 0 || is_free && written_by < ended_by && modified < ended)?;
+        if !is_lease {
+            self.history.last_written = self.history.last_written.max(modified);
+        }
         let (item, end) = self.cells.begin_item(new);
         if lineage.is_some() {
             self.cells.extend(item, metadata);

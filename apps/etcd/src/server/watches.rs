@@ -151,6 +151,10 @@ impl Watches {
         turn.take_wait();
         let revision = turn.revision();
         let mut watch = Watch::new(request, revision);
+        // Patroni watches from the revision that it has just read, not from the next one.
+        if turn.machine().is_blank_start(watch.seen + 1) {
+            watch.seen += 1;
+        }
         if turn.machine().has_bug(Mutant::CompactedWatchesGoOn) {
             watch.seen = watch.seen.max(turn.machine().keyspace().revisions().dropped);
         }

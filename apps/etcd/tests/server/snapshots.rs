@@ -93,7 +93,7 @@ fn clients_of_a_restored_backup_must_read_again() {
     node.check(Range, json!({"key": "a", "revision": last + 5}), "compacted");
     let old = node.open(Watch, json!({"create_request": {"key": "a", "start_revision": last + 5}}));
     node.gets(old, json!([{}, {"compact_revision": JUMP + 1}]));
-    let new = node.watch(json!({"key": "a", "start_revision": JUMP + 1}));
+    let new = node.watch(json!({"key": "a", "start_revision": JUMP}));
     node.ok(LeaseRevoke, json!({"ID": 1}));
     node.gets(new, json!([{"events": [{"kv": {"mod_revision": JUMP + 1}}]}]));
 }

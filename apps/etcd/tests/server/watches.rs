@@ -161,3 +161,39 @@ fn a_stream_has_ten_thousand_watches() {
     assert!((0..100).any(|_| !node.step()));
     node.gets(call, json!([{"watch_id": null}]));
 }
+
+#[test]
+fn a_watch_can_start_at_the_first_revision_of_an_existing_store() {
+    for has_restarted in [false, true] {
+        let mut node = Node::with_version(etcd::VERSION);
+        node.redis("SET a 1\nSET b 1\nDEL b");
+        node.grant(1, 60);
+        let first = node.revision();
+        if has_restarted {
+            node.install_snapshot();
+        }
+        let watch = node.watch(json!({"key": "a", "start_revision": first}));
+        node.gets(watch, json!([]));
+        node.put("a", "2");
+        node.gets(watch, json!([{"events": [{"kv": {"version": 2}}]}]));
+    }
+}
+
+#[test]
+fn a_watch_never_skips_a_revision_whose_changes_are_gone() {
+    for (command, has_restarted) in
+        [("SET a 2", false), ("SET a 2", true), ("DEL a", true), ("FLUSHALL", true)]
+    {
+        let mut node = Node::new();
+        node.put("a", "1");
+        node.redis(command);
+        let last = node.revision();
+        node.on_both(|it| it.forget_history());
+        if has_restarted {
+            node.install_snapshot();
+        }
+        let call =
+            node.open(Watch, json!({"create_request": {"key": "a", "start_revision": last}}));
+        node.gets(call, json!([{}, {"compact_revision": last + 1}]));
+    }
+}

@@ -44,6 +44,10 @@ impl History {
         self.flushed.0 > 0 || !self.removed.is_empty()
     }
 
+    pub(super) fn has_removals_since(&self, version: u64) -> bool {
+        self.flushed.0 >= version || self.removed.iter().any(|removed| *removed >= version)
+    }
+
     fn note_removal(&mut self, tag: u32, index: u64) {
         self.removed.resize(GROUPS, 0);
         self.removed[tag as usize % GROUPS] = index;

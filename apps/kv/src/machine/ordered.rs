@@ -21,6 +21,14 @@ impl KvMachine {
         self.version_of(Some(item)).0
     }
 
+    /// Whether the history begins after this revision, although no key has changed in it or since. That is so
+    /// after the keys have been ordered, and in a restored backup.
+    pub fn is_blank_start(&self, revision: u64) -> bool {
+        revision == self.keyspace.revisions().dropped
+            && !self.keyspace.may_have_written_since(revision)
+            && !self.history.has_removals_since(revision)
+    }
+
     /// Orders some more keys. Returns false, and changes nothing, if the data would not fit once all are.
     pub fn order_more(&mut self) -> bool {
         let needed = self.keyspace.data_cells() + self.keyspace.unordered();
