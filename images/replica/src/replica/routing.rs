@@ -12,6 +12,21 @@ use super::tracing::Tracing;
 use super::{LogOutput, Member, ReplicatedLog};
 use crate::admission::AdmissionState;
 
+/// A follower's answer to entries overtakes a bulk lane in which more than this waits.
+const ANSWER_WAITS_FOR_MAX_BYTES: usize = 16 * 1024;
+
+/// The answer to entries usually shares a frame with the link's own acknowledgement of them. But behind the
+/// writes that the follower forwards it would be so late that the leader stops sending entries.
+fn lane_of(message: &raft::Message, to: NodeId, links: &links::Links) -> Lane {
+    let is_urgent = match message {
+        raft::Message::AppendAccepted { .. } => {
+            links.backlog(to).is_some_and(|backlog| backlog.bytes > ANSWER_WAITS_FOR_MAX_BYTES)
+        }
+        _ => message.is_urgent(),
+    };
+    if is_urgent { Lane::Urgent } else { Lane::Bulk }
+}
+
 impl ReplicatedLog {
     #[inline(never)]
     pub(super) fn take_message(&mut self, message: links::Message, now: Instant) {
@@ -132,7 +147,7 @@ impl ReplicatedLog {
                 member.links.send_datagram(to, ServiceId::RAFT, trace, bytes)
             }
             message => {
-                let lane = if message.is_urgent() { Lane::Urgent } else { Lane::Bulk };
+                let lane = lane_of(message, to, &member.links);
                 member.links.send(to, ServiceId::RAFT, lane, trace, bytes, now)
             }
         };
