@@ -68,6 +68,8 @@ pub fn run<T: Transport>(
     let mut changes = interrupts::changes();
     let mut turns = 0_u32;
     let mut due = Some(clock.now());
+    // A client may ask before the first check.
+    tell_of_machine(&mut node);
     loop {
         turns = turns.saturating_add(1);
         let mut now = clock.now();
