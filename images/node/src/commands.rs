@@ -9,12 +9,13 @@ use bytes::Bytes;
 use kv::Reply;
 use service::{Capability, Definition, Request, Response, ShellCommand, parse};
 use shell::{Command, CommandTable, Report};
+use traffic::views::{FlowOrder, Interrupts};
 
+use crate::reports;
 use crate::reports::memory;
 use crate::services::{Admitted, SERVICES};
-use crate::traffic::views::FlowOrder;
+use crate::statistics::MachineReport;
 use crate::view::View;
-use crate::{reports, traffic};
 
 /// A shell command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -241,7 +242,13 @@ fn netio(what: NetioView, view: &View<'_>) -> Outcome {
     let traffic = view.traffic;
     match what {
         NetioView::Status => {
-            record(traffic::views::status(traffic, view.settings.path, view.machine))
+            let MachineReport { device_interrupts: devices, timer_interrupts: timer, .. } =
+                view.machine;
+            record(traffic::views::status(
+                traffic,
+                view.settings.path,
+                Interrupts { devices, timer },
+            ))
         }
         NetioView::Packets => record(traffic::views::packets(traffic, view.packets)),
         NetioView::Flows => {
@@ -249,7 +256,9 @@ fn netio(what: NetioView, view: &View<'_>) -> Outcome {
             record(traffic::views::flows(traffic, FLOWS_LISTED, FlowOrder::Recent, now_ns))
         }
         NetioView::Offloads => listing(traffic::views::offloads(traffic)),
-        NetioView::Stats => listing(traffic::views::stats(traffic, view.clients, view.links)),
+        NetioView::Stats => {
+            listing(traffic::views::stats(traffic, &view.clients.stacks, view.links))
+        }
     }
 }
 

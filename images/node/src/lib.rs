@@ -16,7 +16,7 @@
 //! | `clients` | TCP connections |
 //! | `web`, `commands` | HTTP routes and shell commands |
 //! | `metrics`, `reports`, `view` | what they show |
-//! | `traffic`, `state`, `health`, `shortages` | queues of the NICs; what the log is applied to; problems |
+//! | `state`, `health`, `shortages` | what the log is applied to; problems |
 //! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
 //! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]
@@ -42,7 +42,6 @@ mod state;
 mod statistics;
 #[cfg(test)]
 mod tests;
-mod traffic;
 mod view;
 mod web;
 

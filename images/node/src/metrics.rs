@@ -7,12 +7,12 @@ use alloc::string::String;
 
 use service::Nic;
 use telemetry::{Format, Page, Seconds};
+use traffic::views::{CLASS_FIGURES, FIGURES, NICS, drops};
 use wire::FrameError;
 
 use crate::health::State;
 use crate::reports::cluster;
 use crate::reports::memory;
-use crate::traffic::views::{CLASS_FIGURES, FIGURES, NICS, drops};
 use crate::view::View;
 use distributions::{histogram, summary};
 
@@ -136,7 +136,7 @@ fn nics(page: &mut Page, view: &View<'_>) {
         page.metric(&metric, "counter", "Network card counter; see 'netio stats'.")
             .by("card", traffic.nics().map(|(name, statistics)| (name, figure(statistics))));
     }
-    for (name, counts) in drops(traffic, view.clients, view.links) {
+    for (name, counts) in drops(traffic, &view.clients.stacks, view.links) {
         let metric = alloc::format!("coterie_netio_{name}_total");
         page.metric(&metric, "counter", "Dropped frames; see 'netio stats'.")
             .by("card", NICS.into_iter().zip(counts).filter_map(|(name, it)| Some((name, it?))));

@@ -15,6 +15,7 @@ use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
 use telemetry::{LogBuffer, Probe};
+use traffic::Traffic;
 
 use crate::clients::Clients;
 use crate::health::Monitor;
@@ -23,7 +24,6 @@ use crate::services::Services;
 use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, State};
 use crate::statistics::MachineReport;
-use crate::traffic::Traffic;
 
 mod administration;
 mod applying;

@@ -23,13 +23,8 @@ use telemetry::Tracing;
 
 pub use access::{Access, Urls};
 pub use names::{image_has_setting, settings_marker};
+pub use net::addresses::{ETCD_PORT, HTTP_PORT, RESP_PORT};
 
-/// The TCP port for Redis clients.
-pub const RESP_PORT: u16 = 6379;
-/// The TCP port for HTTP clients.
-pub const HTTP_PORT: u16 = 80;
-/// The TCP port for etcd clients.
-pub const ETCD_PORT: u16 = 2379;
 /// The UDP and TCP port of DNS.
 pub const DNS_PORT: u16 = 53;
 

@@ -1,7 +1,6 @@
 //! What the machine and the connections report about themselves.
 
-use net::host;
-use service::Nic;
+use traffic::views::StackCounters;
 
 /// Statistics of the machine, for reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -39,7 +38,7 @@ pub(crate) struct ClientCounts {
     pub(crate) etcd: Option<etcd::Counts>,
     pub(crate) tls: TlsCounts,
     /// The counters of the network stack on each NIC, if the node has that NIC.
-    pub(crate) stacks: [(Nic, Option<host::Counters>); 2],
+    pub(crate) stacks: StackCounters,
 }
 
 /// The handshakes of TLS.

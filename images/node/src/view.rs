@@ -13,6 +13,7 @@ use replica::members::Members;
 use replica::{SnapshotCounts, Snapshots};
 use store::Store;
 use telemetry::LogBuffer;
+use traffic::Traffic;
 
 use crate::health::Health;
 use crate::memory::MemoryPlan;
@@ -20,7 +21,6 @@ use crate::services::Services;
 use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
-use crate::traffic::Traffic;
 
 /// A view of the node's state for reports.
 pub(crate) struct View<'a> {

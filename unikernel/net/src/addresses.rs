@@ -51,6 +51,12 @@ pub const CLUSTER_PREFIX: u8 = 24;
 
 /// Source and destination UDP port of frames between nodes.
 pub const LINK_PORT: u16 = 7077;
+/// The TCP port for Redis clients.
+pub const RESP_PORT: u16 = 6379;
+/// The TCP port for HTTP clients.
+pub const HTTP_PORT: u16 = 80;
+/// The TCP port for etcd clients.
+pub const ETCD_PORT: u16 = 2379;
 
 /// The place of a NIC in an IPv4 network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

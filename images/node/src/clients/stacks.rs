@@ -8,12 +8,12 @@ use net::addresses::{Attachment, CLUSTER_PREFIX, cluster_ip, cluster_mac, outsid
 use net::host::{self, ConnectionId, HostStack};
 use pool::Frame;
 use service::Nic;
+use traffic::Origin;
 
 use super::Clients;
 use super::protocol::Kind;
 use crate::hardware::Hardware;
 use crate::settings::{Outside, Settings};
-use crate::traffic::Origin;
 
 impl Clients {
     /// Passes a received frame to the stack of its NIC.

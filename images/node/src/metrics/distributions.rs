@@ -4,8 +4,7 @@ use alloc::string::String;
 use core::fmt::Display;
 
 use telemetry::{Page, Seconds};
-
-use crate::traffic::Latencies;
+use traffic::Latencies;
 
 /// Adds the samples of a summary: median, 99th percentile, sum and count.
 pub(super) fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use base::Duration;
+use traffic::Latencies;
 
 use super::*;
 use crate::tests::world::World;
-use crate::traffic::Latencies;
 
 fn page() -> String {
     let (header, page) = World::start().request("GET", "/metrics");

@@ -10,7 +10,6 @@ use super::{Node, Requester};
 use crate::clients::ConnectionKey;
 use crate::commands::{self, COMMANDS, Outcome, Printout, SUCCESS, WRONG_USAGE};
 use crate::output::Output;
-use crate::traffic;
 
 /// Where a command line comes from, and its output goes.
 #[derive(Debug)]

@@ -2,13 +2,13 @@
 
 use base::Instant;
 use replica::{Budget, LogOutput};
+use traffic::Delay;
 
 use super::Node;
 use super::connections::Pass;
 use super::console::Terminal;
 use crate::output::Output;
 use crate::state::Serving;
-use crate::traffic::Delay;
 
 /// The parts of a node that may have work to do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -2,9 +2,9 @@
 
 use base::{Duration, Instant};
 use service::Nic;
+use traffic::NicReport;
 
 use super::Node;
-use crate::traffic::NicReport;
 
 impl Node {
     /// Sets how many frames a NIC accepts now. Further frames are queued by priority. Without a call, there

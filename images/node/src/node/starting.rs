@@ -15,6 +15,7 @@ use sessions::{Config, Coordinator, Timekeeper};
 use shell::Console;
 use store::Store;
 use telemetry::{LogBuffer, Probe};
+use traffic::Traffic;
 
 use super::{
     About, Held, Incoming, Node, Pending, Waiting, guarding, network, publishing, seizure,
@@ -31,7 +32,6 @@ use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, Serving, State, Validator};
 use crate::statistics::MachineReport;
-use crate::traffic::Traffic;
 
 /// Error message for lease reads on a machine without a continuous clock.
 const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on while the machine is paused, \

@@ -20,7 +20,7 @@ use service::Nic;
 use wire::{Lane, ServiceId, TraceContext};
 
 use super::{id, reply};
-use crate::traffic::{Origin, Traffic};
+use crate::{Origin, Traffic};
 
 const NODES: u16 = 3;
 const NANOS_PER_BYTE: u64 = 500;

@@ -4,11 +4,15 @@
 //! the links and the network stacks while the queues have room, so none are dropped because a queue is full.
 //!
 //! Incoming frames are counted, and passed on unless they are addressed to another machine.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 mod plan;
 #[cfg(test)]
 mod tests;
-pub(crate) mod views;
+pub mod views;
 
 use base::{Duration, Instant, NodeId};
 use net::addresses::{cluster_mac, node_of_mac, outside_mac};
@@ -18,8 +22,8 @@ use netio::{Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket, Ni
 use pool::Frame;
 use service::Nic;
 
-pub(crate) use self::plan::Origin;
-pub(crate) use netio::Latencies;
+pub use self::plan::Origin;
+pub use netio::Latencies;
 
 /// Minimum interval over which rates are measured.
 const RATE_OVER: Duration = Duration::from_millis(500);
@@ -69,16 +73,16 @@ struct Gate {
 
 /// A frame of the log's class that had to wait in its queue.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Delay {
+pub struct Delay {
     /// The recipient.
-    pub(crate) peer: NodeId,
+    pub peer: NodeId,
     /// When the frame was queued.
-    pub(crate) since: Instant,
+    pub since: Instant,
 }
 
 /// The traffic of both NICs.
 #[derive(Debug)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     cluster: Gate,
     outside: Gate,
     flows: FlowTable,
@@ -87,14 +91,14 @@ pub(crate) struct Traffic {
     /// Durations of the iterations of the event loop.
     turns: Latencies,
     /// The total of all iterations, including those without frames.
-    pub(crate) busy: Duration,
+    pub busy: Duration,
     /// The delay of the last frame, until it is taken.
     delay: Option<Delay>,
 }
 
 impl Traffic {
     /// Starts with empty queues and unlimited room on the NICs. `hash_key` must be random for every start.
-    pub(crate) fn new(id: NodeId, hash_key: [u64; 2], now: Instant) -> Traffic {
+    pub fn new(id: NodeId, hash_key: [u64; 2], now: Instant) -> Traffic {
         Traffic {
             cluster: Gate::new(cluster_mac(id).0, now),
             outside: Gate::new(outside_mac(id).0, now),
@@ -107,13 +111,13 @@ impl Traffic {
     }
 
     /// The only NIC, on a routed network, has this MAC address.
-    pub(crate) fn set_mac(&mut self, mac: [u8; 6]) {
+    pub fn set_mac(&mut self, mac: [u8; 6]) {
         self.cluster.mac = mac;
     }
 
     /// Handles a received frame. Returns `None` if it is addressed to another machine: the switch floods
     /// frames whose destination it has not learned yet.
-    pub(crate) fn receive(&mut self, nic: Nic, frame: Frame, now: Instant) -> Option<Frame> {
+    pub fn receive(&mut self, nic: Nic, frame: Frame, now: Instant) -> Option<Frame> {
         let gate = self.gate_mut(nic);
         let is_for_group = frame.first().is_some_and(|first| first & GROUP_BIT != 0);
         if !is_for_group && !frame.starts_with(&gate.mac) {
@@ -127,13 +131,13 @@ impl Traffic {
 
     /// Drops a frame that arrived before the disk was read, when no service is available yet. Senders
     /// retransmit.
-    pub(crate) fn drop_early(&mut self, nic: Nic) {
+    pub fn drop_early(&mut self, nic: Nic) {
         self.gate_mut(nic).early += 1;
     }
 
     /// Fetches outgoing frames from the links while there is room. `next` returns the next one; its argument
     /// is false if there is no room for bulk frames.
-    pub(crate) fn fetch_from_links(
+    pub fn fetch_from_links(
         &mut self,
         mut next: impl FnMut(bool) -> Option<(Urgency, Frame)>,
         mut routes: Option<&mut Routes>,
@@ -155,7 +159,7 @@ impl Traffic {
 
     /// Queues a frame from a network stack. If there is no room for it (see [`Traffic::room`]), it is counted
     /// and dropped.
-    pub(crate) fn send_of_stack(&mut self, nic: Nic, frame: Frame, now: Instant) {
+    pub fn send_of_stack(&mut self, nic: Nic, frame: Frame, now: Instant) {
         let flow = FlowKey::of_frame(&frame);
         self.send(nic, plan::class_of_client(flow.as_ref()), flow, frame, now);
     }
@@ -167,7 +171,7 @@ impl Traffic {
     }
 
     /// Number of further packets from this origin that can be queued for a NIC.
-    pub(crate) fn room(&self, nic: Nic, origin: Origin) -> usize {
+    pub fn room(&self, nic: Nic, origin: Origin) -> usize {
         let gate = self.gate(nic);
         let is_from_there =
             |class: &Class| plan::CLASS[usize::from(class.number())].origin == origin;
@@ -176,18 +180,18 @@ impl Traffic {
     }
 
     /// Sets how many frames the NIC accepts now.
-    pub(crate) fn set_room(&mut self, nic: Nic, frames: usize) {
+    pub fn set_room(&mut self, nic: Nic, frames: usize) {
         self.gate_mut(nic).room = frames;
     }
 
     /// Whether packets are queued until the NIC accepts more.
-    pub(crate) fn is_congested(&self, nic: Nic) -> bool {
+    pub fn is_congested(&self, nic: Nic) -> bool {
         let gate = self.gate(nic);
         gate.room == 0 && !gate.classes.is_empty()
     }
 
     /// The next frame for a NIC that has room.
-    pub(crate) fn poll_transmit(&mut self, now: Instant) -> Option<(Nic, Frame)> {
+    pub fn poll_transmit(&mut self, now: Instant) -> Option<(Nic, Frame)> {
         for nic in [Nic::Cluster, Nic::Outside] {
             if let Some(packet) = self.gate_mut(nic).take(now) {
                 self.note_flow(packet.flow.as_ref(), packet.frame.len(), now);
@@ -205,23 +209,23 @@ impl Traffic {
     }
 
     /// The delay of the last frame, if that was one of the log and had to wait.
-    pub(crate) fn take_delay(&mut self) -> Option<Delay> {
+    pub fn take_delay(&mut self) -> Option<Delay> {
         self.delay.take()
     }
 
     /// When [`Traffic::poll_transmit`] will have a frame that is only delayed by rate limiting.
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+    pub fn poll_timeout(&self) -> Option<Instant> {
         let open = [&self.cluster, &self.outside].into_iter().filter(|gate| gate.room > 0);
         open.filter_map(|gate| gate.classes.poll_timeout()).map(Instant::from_nanos).min()
     }
 
     /// Removes idle flows. This needs no timer of its own.
-    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+    pub fn handle_timeout(&mut self, now: Instant) {
         self.flows.handle_timeout(now.as_nanos());
     }
 
     /// Handles a report of a NIC.
-    pub(crate) fn handle_nic(&mut self, nic: Nic, report: NicReport, now: Instant) {
+    pub fn handle_nic(&mut self, nic: Nic, report: NicReport, now: Instant) {
         let gate = self.gate_mut(nic);
         let span = now.since(gate.rated_at);
         if span >= RATE_OVER {
@@ -233,7 +237,7 @@ impl Traffic {
     }
 
     /// Records how many frames an iteration of the event loop has processed, and how long it took.
-    pub(crate) fn handle_iteration(&mut self, frames: u64, span: Duration) {
+    pub fn handle_iteration(&mut self, frames: u64, span: Duration) {
         self.busy = self.busy + span;
         if let Some(each) = span.as_nanos().checked_div(frames) {
             self.costs.record(each);
@@ -245,7 +249,7 @@ impl Traffic {
     ///
     /// # Errors
     /// If the class or the rate is invalid.
-    pub(crate) fn shape(
+    pub fn shape(
         &mut self,
         class: u8,
         mbit: Option<u64>,

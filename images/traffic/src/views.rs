@@ -11,17 +11,29 @@ use netio::{
     OffloadCounts, OffloadSet, ZeroCopyPath,
 };
 use pool::Pool;
+use service::Nic;
 use shell::{Listing, Record, Value};
 
 use super::plan::ClassPlan;
 use super::{Gate, Latencies, Traffic, plan};
-use crate::statistics::{ClientCounts, MachineReport};
+
+/// The counters of the network stack on each NIC, if the node has that NIC.
+pub type StackCounters = [(Nic, Option<host::Counters>); 2];
+
+/// How many interrupts the machine has had.
+#[derive(Clone, Copy, Debug)]
+pub struct Interrupts {
+    /// The interrupts from devices.
+    pub devices: u64,
+    /// The interrupts from the timer.
+    pub timer: u64,
+}
 
 /// The name of a NIC's counter, and how to read it.
-pub(crate) type Figure = (&'static str, fn(&NetStatistics) -> u64);
+pub type Figure = (&'static str, fn(&NetStatistics) -> u64);
 
 /// The counters of a NIC.
-pub(crate) const FIGURES: [Figure; 17] = [
+pub const FIGURES: [Figure; 17] = [
     ("received_frames", |it| it.received_frames),
     ("received_bytes", |it| it.received_bytes),
     ("sent_frames", |it| it.sent_frames),
@@ -42,10 +54,10 @@ pub(crate) const FIGURES: [Figure; 17] = [
 ];
 
 /// The name of a class's counter, its description, and how to read it.
-type ClassFigure = (&'static str, &'static str, fn(&ClassStatistics) -> u64);
+pub type ClassFigure = (&'static str, &'static str, fn(&ClassStatistics) -> u64);
 
 /// The counters of each class.
-pub(crate) const CLASS_FIGURES: [ClassFigure; 5] = [
+pub const CLASS_FIGURES: [ClassFigure; 5] = [
     ("sent", "Frames sent, by traffic class.", |it| it.sent_frames),
     ("dropped", "Frames dropped because the queue was full, by traffic class.", |it| {
         it.refused_full + it.refused_long
@@ -65,7 +77,7 @@ const P50: u64 = 500;
 const P99: u64 = 990;
 
 /// The names of the NICs.
-pub(crate) const NICS: [&str; 2] = ["cluster", "outside"];
+pub const NICS: [&str; 2] = ["cluster", "outside"];
 
 impl Traffic {
     /// Both NICs with their names.
@@ -74,14 +86,12 @@ impl Traffic {
     }
 
     /// The counters of all NICs that have reported any.
-    pub(crate) fn nics(&self) -> impl Iterator<Item = (&'static str, &NetStatistics)> {
+    pub fn nics(&self) -> impl Iterator<Item = (&'static str, &NetStatistics)> {
         self.gates().filter_map(|(name, gate)| Some((name, &gate.nic.as_ref()?.statistics)))
     }
 
     /// The counters of each class, summed over both NICs, in the order of [`CLASS_FIGURES`].
-    pub(crate) fn class_counts(
-        &self,
-    ) -> impl Iterator<Item = (&'static str, [u64; CLASS_FIGURES.len()])> {
+    pub fn class_counts(&self) -> impl Iterator<Item = (&'static str, [u64; CLASS_FIGURES.len()])> {
         Class::all().zip(plan::CLASS).map(|(class, ClassPlan { name, .. })| {
             let both = [&self.cluster, &self.outside].map(|gate| gate.classes.statistics(class));
             (name, CLASS_FIGURES.map(|(.., figure)| both.iter().map(figure).sum()))
@@ -89,40 +99,34 @@ impl Traffic {
     }
 
     /// Statistics of the flow table.
-    pub(crate) fn flow_counts(&self) -> FlowStatistics {
+    pub fn flow_counts(&self) -> FlowStatistics {
         self.flows.statistics()
     }
 
     /// Processing time per frame.
-    pub(crate) fn costs(&self) -> &Latencies {
+    pub fn costs(&self) -> &Latencies {
         &self.costs
     }
 
     /// Durations of the iterations of the event loop that handled frames.
-    pub(crate) fn turns(&self) -> &Latencies {
+    pub fn turns(&self) -> &Latencies {
         &self.turns
     }
 
     /// Queueing time of frames for each NIC.
-    pub(crate) fn waits(&self) -> impl Iterator<Item = (&'static str, &Latencies)> {
+    pub fn waits(&self) -> impl Iterator<Item = (&'static str, &Latencies)> {
         self.gates().map(|(name, gate)| (name, &gate.waits))
     }
 
     /// How often each NIC has used its offloads.
-    pub(crate) fn offloads_used(
-        &self,
-    ) -> impl Iterator<Item = (&'static str, [(&'static str, u64); 5])> {
+    pub fn offloads_used(&self) -> impl Iterator<Item = (&'static str, [(&'static str, u64); 5])> {
         let used = |gate: &Gate| Some(used(&gate.nic.as_ref()?.offloads.used));
         self.gates().filter_map(move |(name, gate)| Some((name, used(gate)?)))
     }
 }
 
 /// `netio status`: rates and queues of the NICs, processing time per packet.
-pub(crate) fn status(
-    traffic: &Traffic,
-    path: Option<ZeroCopyPath>,
-    machine: MachineReport,
-) -> Record {
+pub fn status(traffic: &Traffic, path: Option<ZeroCopyPath>, interrupts: Interrupts) -> Record {
     let present = traffic.gates().filter_map(|(name, gate)| Some((name, gate, gate.nic.as_ref()?)));
     let nics = Listing::of(present)
         .column("card", |(name, ..)| *name)
@@ -144,8 +148,8 @@ pub(crate) fn status(
         .with("packet_ns_p50", costs.percentile_ns(P50))
         .with("packet_ns_p99", costs.percentile_ns(P99))
         .with("flows", traffic.flows.statistics().active)
-        .with("device_interrupts", machine.device_interrupts)
-        .with("timer_interrupts", machine.timer_interrupts)
+        .with("device_interrupts", interrupts.devices)
+        .with("timer_interrupts", interrupts.timer)
         .with("cards", nics)
 }
 
@@ -158,7 +162,7 @@ struct ClassRow {
 }
 
 /// `netio packets`: packet buffers and traffic classes.
-pub(crate) fn packets(traffic: &Traffic, packets: &Pool) -> Record {
+pub fn packets(traffic: &Traffic, packets: &Pool) -> Record {
     let pool = packets.statistics();
     let all = traffic.gates().flat_map(|(nic, Gate { classes, .. })| {
         Class::all().map(move |class| ClassRow {
@@ -196,7 +200,7 @@ pub(crate) fn packets(traffic: &Traffic, packets: &Pool) -> Record {
 }
 
 /// `netio shape`: the rate limit of a class.
-pub(crate) fn shape(traffic: &Traffic, class: Class) -> Record {
+pub fn shape(traffic: &Traffic, class: Class) -> Record {
     let shape = traffic.cluster.classes.shape(class);
     Record::default()
         .with("class", u64::from(class.number()))
@@ -206,7 +210,7 @@ pub(crate) fn shape(traffic: &Traffic, class: Class) -> Record {
 
 /// The sort order of flows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FlowOrder {
+pub enum FlowOrder {
     /// Most recent first.
     Recent,
     /// Most bytes first.
@@ -229,7 +233,7 @@ impl FlowOrder {
 }
 
 /// `netio flows`: the first `count` active flows.
-pub(crate) fn flows(traffic: &Traffic, count: usize, order: FlowOrder, now_ns: u64) -> Record {
+pub fn flows(traffic: &Traffic, count: usize, order: FlowOrder, now_ns: u64) -> Record {
     let counts = traffic.flows.statistics();
 
     let mut flows: Vec<_> = traffic.flows.iter().collect();
@@ -268,7 +272,7 @@ fn flow_rows<'a>(flows: impl Iterator<Item = &'a FlowMetadata>, now_ns: u64) -> 
 }
 
 /// `netio offloads`: which offloads each NIC offers, which were negotiated, and how often they were used.
-pub(crate) fn offloads(traffic: &Traffic) -> Listing {
+pub fn offloads(traffic: &Traffic) -> Listing {
     let mut rows = Listing::new(&["card", "offload", "offered", "negotiated", "used"]);
     for (name, gate) in traffic.gates() {
         let Some(nic) = &gate.nic else { continue };
@@ -312,7 +316,7 @@ fn used(used: &OffloadCounts) -> [(&'static str, u64); 5] {
 }
 
 /// `netio stats`: all counters of the NICs, and drops by cause.
-pub(crate) fn stats(traffic: &Traffic, clients: &ClientCounts, links: Option<&Links>) -> Listing {
+pub fn stats(traffic: &Traffic, stacks: &StackCounters, links: Option<&Links>) -> Listing {
     let mut rows = Listing::new(&["figure", "cluster", "outside"]);
     let both = [&traffic.cluster, &traffic.outside];
     let of = |gate: &Gate, figure: fn(&NetStatistics) -> u64| -> Value {
@@ -322,7 +326,7 @@ pub(crate) fn stats(traffic: &Traffic, clients: &ClientCounts, links: Option<&Li
         let [cluster, outside] = both.map(|gate| of(gate, figure));
         rows.push([name.into(), cluster, outside]);
     }
-    for (name, [cluster, outside]) in drops(traffic, clients, links) {
+    for (name, [cluster, outside]) in drops(traffic, stacks, links) {
         rows.push([name.into(), cluster.into(), outside.into()]);
     }
     let [cluster, outside] = both.map(|gate| sum_of_classes(gate, |it| it.shaped).into());
@@ -331,15 +335,14 @@ pub(crate) fn stats(traffic: &Traffic, clients: &ClientCounts, links: Option<&Li
 }
 
 /// Frames that were dropped after reception or before transmission, by cause and NIC.
-pub(crate) fn drops(
+pub fn drops(
     traffic: &Traffic,
-    clients: &ClientCounts,
+    stacks: &StackCounters,
     links: Option<&Links>,
 ) -> [(&'static str, [Option<u64>; 2]); 5] {
     let of_gates = |of: fn(&Gate) -> u64| [Some(of(&traffic.cluster)), Some(of(&traffic.outside))];
-    let of_stacks = |of: fn(&host::Counters) -> u64| {
-        clients.stacks.each_ref().map(|(_, stack)| stack.as_ref().map(of))
-    };
+    let of_stacks =
+        |of: fn(&host::Counters) -> u64| stacks.each_ref().map(|(_, stack)| stack.as_ref().map(of));
     let of_links = links.map_or(0, |it| it.counters().refused[wire::FrameError::Checksum as usize]);
     let [cluster, outside] = of_stacks(|it| it.bad_checksum);
     let of_classes = |gate: &Gate| sum_of_classes(gate, |it| it.refused_full + it.refused_long);

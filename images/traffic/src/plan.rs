@@ -18,16 +18,15 @@ use base::limits::{
     BULK_FRAMES_MAX, HTTP_FRAMES_MAX, NEIGHBOUR_FRAMES_MAX, OTHER_FRAMES_MAX, REDIS_FRAMES_MAX,
     SHAPE_BURST_MIN_BYTES, SHAPE_MAX_MBIT_PER_SECOND, URGENT_FRAMES_MAX,
 };
+use net::addresses::{ETCD_PORT, HTTP_PORT, RESP_PORT};
 use net::links::Urgency;
 use netio::limits::CLASSES;
 use netio::{Class, ClassConfig, FlowKey, Shape};
 
-use crate::settings::{ETCD_PORT, HTTP_PORT, RESP_PORT};
-
 /// The source of packets. Classes with the same origin share a queue limit; a full origin does not block
 /// others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// Links, except for bulk frames.
     Urgent,
     /// Bulk frames of links.
@@ -56,7 +55,7 @@ impl Origin {
     }
 
     /// The origin of packets from this local port.
-    pub(crate) fn of_service(port: u16) -> Origin {
+    pub fn of_service(port: u16) -> Origin {
         CLASS[class_of_service(port).number() as usize].origin
     }
 }

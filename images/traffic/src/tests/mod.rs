@@ -15,23 +15,8 @@ use shell::Report;
 
 use super::views::{self, FIGURES, FlowOrder};
 use super::*;
-use crate::statistics::{ClientCounts, MachineReport};
 
 const NOW: Instant = Instant::ORIGIN;
-
-const NOBODY: ClientCounts = ClientCounts {
-    etcd: None,
-    outgoing: 0,
-    connection_bytes: 0,
-    rejected: 0,
-    tls: crate::statistics::TlsCounts { established: 0, failed: 0 },
-    http_bytes: 0,
-    http_streams: 0,
-    connections: 0,
-    http_answered: 0,
-    http_refused: 0,
-    stacks: [(Nic::Cluster, None), (Nic::Outside, None)],
-};
 
 fn id(number: u16) -> NodeId {
     NodeId::new(number).expect("it is a number")
@@ -225,7 +210,7 @@ fn frames_for_others_are_dropped_and_flows_are_known_with_what_their_answers_too
     assert!(third.receive(Nic::Cluster, broadcast, NOW).is_some());
     third.drop_early(Nic::Cluster);
     let dropped = |traffic: &Traffic, cause| {
-        let causes = views::drops(traffic, &NOBODY, None);
+        let causes = views::drops(traffic, &[(Nic::Cluster, None), (Nic::Outside, None)], None);
         causes.iter().find(|(name, _)| *name == cause).expect("it is a cause").1[0]
     };
     let filtered = |traffic| dropped(traffic, "dropped_filter");
@@ -273,8 +258,7 @@ fn what_nics_tell_is_shown_with_its_rates() {
     traffic.handle_iteration(4, Duration::from_micros(4));
     traffic.handle_iteration(0, Duration::from_micros(4));
 
-    let machine =
-        MachineReport { device_interrupts: 11, timer_interrupts: 13, ..MachineReport::default() };
+    let machine = views::Interrupts { devices: 11, timer: 13 };
     let shown = json(views::status(&traffic, Some(ZeroCopyPath::Dpdk), machine));
     assert_eq!(shown["path"], "dpdk");
     assert_eq!([&shown["device_interrupts"], &shown["timer_interrupts"]], [11, 13]);
@@ -287,8 +271,7 @@ fn what_nics_tell_is_shown_with_its_rates() {
     );
     let counters = host::Counters { bad_checksum: 3, overrun: 5, ..host::Counters::default() };
     let stacks = [(Nic::Cluster, Some(counters)), (Nic::Outside, None)];
-    let clients = ClientCounts { stacks, ..NOBODY };
-    let stats = Report::Listing(views::stats(&traffic, &clients, None)).to_json();
+    let stats = Report::Listing(views::stats(&traffic, &stacks, None)).to_json();
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("it is JSON");
     let of = |figure: &str| {
         let rows = stats.as_array().expect("rows");
