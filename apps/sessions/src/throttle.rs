@@ -4,9 +4,6 @@
 //! behind it. By Little's law, that takes one period if as much is pending as is committed in a period. So
 //! this is the limit. While the queues are short it grows with every commit, and the rest waits with its
 //! clients, where small writes can pass.
-//!
-//! In a steady stream, about half of what is pending travels or is being answered. A burst would queue at the
-//! first link as a whole, so only half of the limit may start before a write has ended.
 
 use base::{Duration, Instant};
 
@@ -21,8 +18,6 @@ const PERIOD_ROUND_TRIPS: u64 = 3;
 pub(crate) struct Throttle {
     /// Invariant: the cost of the pending writes that are costly.
     pending: usize,
-    /// The part of `pending` that has started since a write last ended.
-    burst: usize,
     /// The cost that was committed in the current period.
     committed: usize,
     /// The cost that was committed in the period before the current one.
@@ -38,20 +33,17 @@ impl Throttle {
     /// Whether another write may start. Its own cost does not count, so that the largest have the same
     /// chance.
     pub fn has_room(&self) -> bool {
-        let per_period = self.committed.max(self.committed_before);
-        self.pending < PENDING_MIN + per_period && self.burst < PENDING_MIN + per_period / 2
+        self.pending < PENDING_MIN + self.committed.max(self.committed_before)
     }
 
     pub fn start(&mut self, cost: usize, round_trip: Duration, now: Instant) {
         self.note_time(round_trip, now);
         self.pending += cost;
-        self.burst += cost;
     }
 
     /// A write has ended in any way.
     pub fn end(&mut self, cost: usize) {
         self.pending -= cost;
-        self.burst = 0;
     }
 
     pub fn note_committed(&mut self, cost: usize, round_trip: Duration, now: Instant) {
@@ -103,21 +95,6 @@ mod tests {
             }
         }
         (bytes / 600 / bytes_per_ms, longest.as_millis())
-    }
-
-    #[test]
-    fn a_burst_gets_half_of_the_limit_until_a_write_has_ended() {
-        let (mut throttle, now) = (Throttle::default(), Instant::ORIGIN);
-        throttle.note_committed(100 * COST, Duration::ZERO, now);
-        let fill = |throttle: &mut Throttle| {
-            while throttle.has_room() {
-                throttle.start(COST, Duration::ZERO, now);
-            }
-            throttle.pending() / COST
-        };
-        assert_eq!(fill(&mut throttle), 57);
-        throttle.end(COST);
-        assert_eq!(fill(&mut throttle), 107);
     }
 
     #[test]
