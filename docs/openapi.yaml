@@ -1358,6 +1358,7 @@ components:
           removed]}
         health_reason: {type: string, nullable: true}
         admission: {type: string, nullable: true}
+        founding: {type: string, nullable: true, description: waiting or ready while the node waits for the founding}
         joining: {type: string, nullable: true}
         leader: {type: integer, nullable: true}
         term: {type: integer}

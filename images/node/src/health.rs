@@ -101,6 +101,11 @@ impl Health {
         Health::waiting(State::Starting, "this node is reading its disk")
     }
 
+    /// The health of a founder that waits with an empty disk.
+    pub(crate) fn unfounded(reason: &replica::admission::Unfounded) -> Health {
+        Health::waiting(State::Starting, format!("{reason}"))
+    }
+
     /// The health of a node that drops its traffic with the others.
     pub(crate) fn disconnected() -> Health {
         let reason = "this node was disconnected on purpose; 'links set up' in its shell ends that";

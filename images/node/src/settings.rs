@@ -18,6 +18,7 @@ use base::{ClusterId, Host, Name, NodeId, limits};
 use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
+use replica::admission::Founding;
 use service::Offer;
 use telemetry::Tracing;
 
@@ -37,6 +38,8 @@ pub struct Settings {
     pub cluster: ClusterId,
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
+    /// What it takes to found the cluster, if that is configured: see [`Settings::founding_rule`].
+    pub founding: Option<Founding>,
     /// Whether to format an empty disk. If not, an empty disk is treated as one that has lost its data.
     pub may_format: bool,
     /// Set if the node has one NIC on an ordinary network, for other nodes and for clients.
@@ -182,6 +185,16 @@ impl Settings {
         match &self.beginning {
             Beginning::Founds(founders) => founders.clone(),
             Beginning::Joins(_) => Vec::new(),
+        }
+    }
+
+    /// What this node waits for if its disk is empty. On a routed network, nothing takes `coterie.format=yes`
+    /// away after the first start, so a majority of empty disks proves nothing there.
+    pub fn founding_rule(&self) -> Founding {
+        match (&self.beginning, self.founding) {
+            (Beginning::Founds(_), Some(rule)) => rule,
+            (Beginning::Founds(_), None) if self.network.is_some() => Founding::Unanimous,
+            _ => Founding::Majority,
         }
     }
 

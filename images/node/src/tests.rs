@@ -3,6 +3,7 @@
 mod admission;
 mod containers;
 mod failover;
+mod founding;
 mod group;
 mod mesh;
 mod mesh_names;

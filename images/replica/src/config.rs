@@ -15,6 +15,8 @@ pub struct Config {
     pub raft: raft::Config,
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
+    /// What a founder with an empty disk waits for.
+    pub founding: crate::admission::Founding,
     /// The replicas of the ledger, if this node has an identity.
     pub ledger_group: LedgerGroup,
     /// The cluster.

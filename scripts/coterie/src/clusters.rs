@@ -1,5 +1,7 @@
 //! The commands for a cluster as a whole.
 
+use std::time::Duration;
+
 use export::disk_image;
 use hostkit::state_dir::StateDir;
 use launcher::creation::config::UpArguments;
@@ -8,6 +10,9 @@ use operations::{Target, down, overview, up, upgrade};
 
 use crate::arguments::{Output, Reach};
 use crate::{contexts, security, traces};
+
+/// How long `status --wait` gives machines to boot.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -33,6 +38,12 @@ pub(crate) enum Command {
         /// Fail unless the cluster serves
         #[arg(long)]
         check: bool,
+        /// First wait until all nodes are healthy, and fail if they are not
+        #[arg(long)]
+        wait: bool,
+        /// How long --wait waits (default 300)
+        #[arg(long = "timeout", value_name = "SECONDS", requires = "wait", value_parser = hostkit::arguments::timeout())]
+        timeout_s: Option<u64>,
     },
     /// Print the link to the web console, with the token that allows changes
     ///
@@ -102,7 +113,11 @@ impl Command {
         match self {
             Self::Up(arguments) => up::up(target.folder()?, &arguments.load()?),
             Self::Down { wipe } => down::down(target.folder()?, wipe),
-            Self::Status { is_json, check } => {
+            Self::Status { is_json, wait: true, timeout_s, .. } => {
+                let timeout = timeout_s.map_or(BOOT_TIMEOUT, Duration::from_secs);
+                overview::await_health(target, timeout, is_json)
+            }
+            Self::Status { is_json, check, .. } => {
                 overview::show_status(&*target.open()?, is_json, check)
             }
             Self::Console { port, output } => {

@@ -1,15 +1,22 @@
 //! `status` and `list`: what runs on this host.
 
 use std::io::{Write, stdout};
+use std::time::Duration;
 
+use api::health::{MachineState, NodeStatus};
 use api::{Cluster, status};
+use hostkit::progress::Progress;
 use hostkit::state_dir::StateDir;
 use launcher::Local;
 use launcher::state::{self, strays};
+use remote::NoEndpoint;
 
 use crate::ledger::replicas::Replicas;
 use crate::members::removal;
-use crate::report;
+use crate::{Target, report};
+
+/// How often `status --wait` asks the nodes.
+const ASK_EVERY: Duration = Duration::from_millis(250);
 
 /// Prints the status of all nodes.
 ///
@@ -36,6 +43,36 @@ pub fn show_status(cluster: &dyn Cluster, is_json: bool, is_check: bool) -> anyh
     }
     anyhow::ensure!(!is_check || status::serves(cluster, &nodes), "the cluster does not serve");
     Ok(())
+}
+
+/// Waits until all nodes are healthy, and prints their status.
+///
+/// # Errors
+/// If that has not happened after `timeout`, or cannot happen without the operator.
+pub fn await_health(target: &Target, timeout: Duration, is_json: bool) -> anyhow::Result<()> {
+    let mut progress = Progress::new();
+    loop {
+        let is_late = progress.elapsed() >= timeout;
+        let problem = match target.open_anew() {
+            Ok(cluster) => {
+                let nodes = status::of(&*cluster);
+                let unwell = nodes.iter().find(|it| it.health.name != "healthy");
+                let problem = unwell.map(|it| it.health.sentence(it.node));
+                let is_stuck =
+                    |it: &NodeStatus| it.health.is_out() || it.state == MachineState::Stopped;
+                if problem.is_none() || is_late || nodes.iter().any(is_stuck) {
+                    show_status(&*cluster, is_json, problem.is_none())?;
+                    anyhow::ensure!(problem.is_none(), "not all nodes are healthy");
+                    return Ok(());
+                }
+                problem.unwrap_or_default()
+            }
+            Err(error) if error.is::<NoEndpoint>() && !is_late => "no node answers yet".into(),
+            Err(error) => return Err(error),
+        };
+        progress.show(&problem);
+        std::thread::sleep(ASK_EVERY);
+    }
 }
 
 /// Prints a line for each cluster, and for machines that belong to none.

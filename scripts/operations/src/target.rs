@@ -38,6 +38,17 @@ impl Target {
         })
     }
 
+    /// Like [`Target::open`], but forgets what earlier calls have found out, for a cluster that is starting.
+    ///
+    /// # Errors
+    /// If the cluster does not exist, or does not answer.
+    pub fn open_anew(&self) -> anyhow::Result<Box<dyn Cluster>> {
+        match &self.location {
+            Location::Local(_) => self.open(),
+            Location::Remote(locator) => Ok(Box::new(locator.connect_anew()?)),
+        }
+    }
+
     /// The folder of the cluster, for an operation that needs the hypervisor. This is the only place at which
     /// such operations refuse a remote cluster.
     ///

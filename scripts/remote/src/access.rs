@@ -27,6 +27,10 @@ pub struct Access {
     pub ca: Option<String>,
     /// The text of the cluster's master key.
     pub key: Option<String>,
+    /// Whether this computer has exported the cluster, and has yet to found it. This is never set again, so
+    /// machines that are rebuilt from the same files are not founded a second time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unfounded: bool,
 }
 
 impl Access {

@@ -24,6 +24,11 @@ const GRACE: Duration = Duration::from_millis(500);
 const ID_DIGITS: usize = 16;
 const WRONG_TOKEN: &str = "the token is not that of this cluster";
 
+/// No endpoint has answered as a node of the cluster. The text has a line for each endpoint.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use the cluster:{0}")]
+pub struct NoEndpoint(String);
+
 /// The HTTP ports of the nodes.
 pub(crate) struct Addresses {
     /// Where the user has said they are, which may be the end of a tunnel.
@@ -147,8 +152,7 @@ impl Probe {
             endpoints.windows(2).all(|pair| pair[0].console.cluster == pair[1].console.cluster),
             "the endpoints belong to different clusters"
         );
-        let best =
-            endpoints.last().with_context(|| format!("cannot use the cluster:{failures}"))?;
+        let best = endpoints.last().ok_or(NoEndpoint(failures))?;
         let told = |it: &NodeUrl| Some((it.id, access::resolve(&it.url).ok()?));
         let addresses = Addresses {
             given: endpoints.iter().map(|it| (it.console.node, it.address)).collect(),

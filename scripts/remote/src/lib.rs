@@ -14,5 +14,6 @@ mod locator;
 mod log;
 pub mod machine;
 
-pub use cluster::Remote;
+pub use cluster::{Remote, folder_of};
+pub use discovery::NoEndpoint;
 pub use locator::{Locator, Place};

@@ -63,6 +63,15 @@ impl Locator {
         if let Some(remote) = self.connected.get() {
             return Ok(remote.clone());
         }
+        let remote = self.connect_anew()?;
+        Ok(self.connected.get_or_init(|| remote).clone())
+    }
+
+    /// Asks the cluster to describe itself, even if it has done so before.
+    ///
+    /// # Errors
+    /// As for [`Locator::connect`].
+    pub fn connect_anew(&self) -> anyhow::Result<Remote> {
         let (mut access, context) = match self.place.clone() {
             Place::Endpoints(endpoints) => (Access { endpoints, ..Access::default() }, None),
             Place::Context(name) => (contexts::load(&self.state, &name)?, Some(name)),
@@ -80,8 +89,7 @@ impl Locator {
                 options += &format!(" --{option} {}", script::word(file));
             }
         }
-        let remote = Remote::connect(&self.state, options, context, access)?;
-        Ok(self.connected.get_or_init(|| remote).clone())
+        Remote::connect(&self.state, options, context, access)
     }
 }
 

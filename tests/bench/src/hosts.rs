@@ -37,7 +37,7 @@ fn boots(figures: &mut Figures, runs: usize) -> Result<()> {
     }
     figures.condition(
         "boot",
-        format!("3 new nodes of 256 MiB on a bridge, powered on at once, {runs} times"),
+        format!("3 new nodes of 256 MiB on a bridge, powered on at once and founded without a command, {runs} times"),
     );
     let bridge = Bridge::make(&format!("coterie-bench-{}", std::process::id()))?;
     let measured = bridge.add_address("192.0.2.254/24").and_then(|()| {
@@ -60,6 +60,7 @@ fn boot(bridge: &Bridge) -> Result<(f64, f64)> {
     let (export, mut command) =
         (folder.path().join("export"), Command::new(image::root()?.join("scripts/cluster")));
     command.arg("--state").arg(folder.path()).args(["export", "libvirt", "--open"]).arg(&export);
+    command.args(["--append", "coterie.founding=unanimous"]);
     program::run(command.args(NODES.map(|node| format!("--node=192.0.2.{node}/24"))))?;
     let disk = |node| export.join(format!("node-{node}/disk.qcow2"));
     let (bytes, started) = (disk(1).metadata()?.len(), clock::now());

@@ -219,6 +219,7 @@ impl Machine {
             mtu: Settings::MTU_MAX,
             network: None,
             admission_timeout: self.tuning.admission_timeout,
+            founding: None,
             holds_formats: false,
             accepts_clear_links: self.accepts_clear_links,
             is_secure: false,

@@ -12,6 +12,8 @@ use super::Node;
 use crate::reports::cluster::report;
 use crate::services::cluster::{Command, Report};
 
+const STILL_READING: &str = "this node is still reading its disk";
+
 impl Node {
     /// Carries out a command, and responds when it has finished or failed.
     #[inline(never)]
@@ -37,8 +39,9 @@ impl Node {
             }
             Command::AllowFormats => match self.replica.allow_formats(now) {
                 true => Response::Done("this node no longer holds back new formats".into()),
-                false => Response::Declined("this node is still reading its disk".into()),
+                false => Response::Declined(STILL_READING.into()),
             },
+            Command::Found => self.found(now),
             Command::Disconnect(is_disconnected) => {
                 self.disconnect(is_disconnected, now);
                 report(Report::Links, &caller, &self.view(&self.clients.counts(), now))
@@ -59,6 +62,19 @@ impl Node {
             }
         };
         self.respond(id, response, now);
+    }
+
+    fn found(&mut self, now: Instant) -> Response {
+        if let Some(verdict) = self.replica.member().and_then(|it| it.admission.verdict()) {
+            return Response::Declined(format!("{verdict}").into());
+        }
+        match self.replica.found(now) {
+            Some(Ok(())) => Response::Done("the cluster is founded".into()),
+            Some(Err(reason)) => {
+                Response::Declined(format!("this node is not ready: {reason}").into())
+            }
+            None => Response::Declined(STILL_READING.into()),
+        }
     }
 
     /// Begins or ends dropping all traffic with other nodes.

@@ -68,7 +68,8 @@ impl HealthSource for Node {
         let is_cut_off = |it: &Member| it.links.is_disconnected() && !it.raft.contacts().is_empty();
         match self.replica.member() {
             Some(member) if health.is_live && is_cut_off(member) => Health::disconnected(),
-            _ => health,
+            Some(member) => member.admission.unfounded().as_ref().map_or(health, Health::unfounded),
+            None => health,
         }
     }
 }

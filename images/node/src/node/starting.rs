@@ -223,6 +223,7 @@ fn configure_log(
     replica::Config {
         raft,
         beginning: settings.beginning.clone(),
+        founding: settings.founding_rule(),
         ledger_group: LedgerGroup(signers.unwrap_or_default()),
         cluster: settings.cluster,
         seed: prng.next_u64(),

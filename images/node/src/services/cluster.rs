@@ -79,6 +79,12 @@ const SHELL: &[ShellCommand] = &[
         "stop holding back new formats after an upgrade",
     ),
     ShellCommand::new(
+        "raft found",
+        "",
+        &Operation::Found,
+        "begin a new cluster whose nodes all have empty disks",
+    ),
+    ShellCommand::new(
         "raft trace",
         "on|off",
         &Operation::Trace,
@@ -123,6 +129,7 @@ enum Operation {
     Remove,
     Trace,
     AllowFormats,
+    Found,
     Disconnect,
     Connect,
     /// Disconnect or connect, as the argument says.
@@ -162,6 +169,8 @@ pub(crate) enum Command {
     Trace(bool),
     /// Stop holding back new formats.
     AllowFormats,
+    /// Let the founders begin, which wait for that.
+    Found,
     /// Begin or end dropping the traffic with other nodes.
     Disconnect(bool),
     /// Show the clients that a lock would keep out.
@@ -184,6 +193,7 @@ impl Command {
             }
             (Operation::ShowInsecureClients, _) => Command::ShowInsecureClients,
             (Operation::AllowFormats, []) => Command::AllowFormats,
+            (Operation::Found, []) => Command::Found,
             (Operation::Transfer, []) => Command::Transfer(None),
             (Operation::Transfer, [to]) => Command::Transfer(Some(node(to)?)),
             (Operation::Remove, [id]) => {

@@ -10,7 +10,7 @@ use base::{ClusterId, Duration, Host, NodeId, limits};
 use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
-use replica::admission::ADMISSION_TIMEOUT;
+use replica::admission::{ADMISSION_TIMEOUT, Founding};
 use service::Offer;
 use telemetry::{Collector, Sampling, Tracing};
 use trace::otlp::{Compression, Encoding};
@@ -87,6 +87,7 @@ impl Settings {
             id: NodeId::new(1).expect("it is a node's number"),
             cluster: ClusterId(0),
             beginning: Beginning::Founds(Vec::new()),
+            founding: None,
             may_format: false,
             outside: Some(OUTSIDE_DEFAULT),
             resolvers: Vec::new(),
@@ -163,6 +164,7 @@ impl Settings {
                     .or(Err("a number of milliseconds, or a duration such as 5s"))?;
                 self.admission_timeout = Duration::from_millis(ms.into());
             }
+            "coterie.founding" => self.founding = Some(parse_founding(value)?),
             "coterie.wall_ms" => {
                 self.wall_ms = parse(value, "a number of milliseconds since 1970")?
             }
@@ -189,6 +191,15 @@ impl Settings {
             _ => unreachable!("the list of names has no others"),
         }
         Ok(())
+    }
+}
+
+fn parse_founding(value: &str) -> Result<Founding, &'static str> {
+    match value {
+        "majority" => Ok(Founding::Majority),
+        "unanimous" => Ok(Founding::Unanimous),
+        "command" => Ok(Founding::OnCommand),
+        _ => Err("majority, unanimous or command"),
     }
 }
 

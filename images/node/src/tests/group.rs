@@ -23,6 +23,8 @@ pub(super) struct Group {
     pub(super) cut_off: Vec<u16>,
     /// Why nodes have stopped.
     pub(super) stops: Vec<(u16, Stop)>,
+    /// Further settings of the nodes that start from now on.
+    pub(super) settings: &'static str,
     answer: Option<Reply>,
     packets: Pool,
     now: Instant,
@@ -30,18 +32,38 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn new() -> Group {
-        let (nodes, disks, cut_off, stops, answer) = Default::default();
-        let (packets, now) = (Pool::on_heap(512, PAGE_BYTES), Instant::from_millis(1));
-        let mut group = Group { nodes, disks, cut_off, stops, answer, packets, now };
+        let mut group = Group::switched_off("");
         (1..=3).for_each(|id| group.start(id));
         group.pass_ms(1_500);
         group
     }
 
+    /// Nodes that have never started.
+    pub(super) fn switched_off(settings: &'static str) -> Group {
+        let (nodes, disks, cut_off, stops, answer) = Default::default();
+        let (packets, now) = (Pool::on_heap(512, PAGE_BYTES), Instant::from_millis(1));
+        Group { nodes, disks, cut_off, stops, settings, answer, packets, now }
+    }
+
+    /// Types a line into the shell of a node, and returns what the node has printed.
+    pub(super) fn shell(&mut self, id: u16, line: &str) -> String {
+        let (Some(node), Some(disk)) = (self.nodes.get_mut(&id), self.disks.get_mut(&id)) else {
+            panic!("node {id} does not run");
+        };
+        node.handle_console(format!("{line}\r").as_bytes(), self.now);
+        let mut printed = Vec::new();
+        while let Some(output) = next_output(node, disk, self.now) {
+            if let Output::Console(bytes) = output {
+                printed.extend_from_slice(&bytes);
+            }
+        }
+        String::from_utf8_lossy(&printed).into_owned()
+    }
+
     /// Starts a node, after a power failure if it runs.
     pub(super) fn start(&mut self, id: u16) {
         self.kill(id);
-        let settings = format!("coterie.id={id} coterie.peers=1,2,3");
+        let settings = format!("coterie.id={id} coterie.peers=1,2,3 {}", self.settings);
         self.nodes.insert(id, boot(&settings, false, &self.packets, self.now));
     }
 

@@ -26,6 +26,10 @@ impl Admission {
             self.outputs.push_back(Output::Send { to: *id, message: hello.clone() });
             self.hello_at = Some(now + self.hello_interval.times(pace));
         }
+        if self.awaits_founding() {
+            self.hello_at = Some(now + self.hello_interval.times(pace));
+            self.pursue_founding(now);
+        }
         if self.state != AdmissionState::Pending {
             self.hello_interval = self.hello_interval.times(2).min(HELLO_INTERVAL_MAX);
         }
@@ -61,9 +65,9 @@ impl Admission {
     }
 
     /// Admits this start if nobody is left to wait for.
-    fn decide(&mut self, now: Instant) {
+    pub(super) fn decide(&mut self, now: Instant) {
         let is_over = self.silent().next().is_none() || self.rounds_left == Some(0);
-        if self.state == AdmissionState::Pending && is_over {
+        if self.state == AdmissionState::Pending && is_over && !self.awaits_founding() {
             self.state = AdmissionState::Granted;
             self.outputs.push_back(Output::AdmissionState(AdmissionState::Granted));
             self.note_progress(now);

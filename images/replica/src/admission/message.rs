@@ -8,7 +8,7 @@ use net::links::Life;
 
 use super::evidence::{History, LifeFormat, Record};
 
-/// A message. Hellos and rejections are datagrams, which reach any start of a node.
+/// A message. Those that decide about a start are datagrams, which reach any start of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// Introduces the sender's present start.
@@ -26,6 +26,10 @@ pub enum Message {
     Assumed(Fingerprint),
     /// The leader's entry with this index and term is another one.
     Differs(Fingerprint),
+    /// This start of the sender has an empty disk, and waits for the founding.
+    Unfounded(Life),
+    /// The cluster is founded, and the sender has accepted this start of the receiver.
+    Founded(Life),
 }
 
 /// The introduction of a start, or the answer to another node's introduction.
@@ -56,6 +60,8 @@ choice!(Message {
     3 => Progress(record),
     4 => Assumed(entry),
     5 => Differs(entry),
+    6 => Unfounded(life as LifeFormat),
+    7 => Founded(life as LifeFormat),
 });
 record!(Hello { history, answers as Optional(LifeFormat), lacks } if History::latest(&history).is_some());
 record!(Fingerprint { index, term, checksum });
@@ -63,7 +69,13 @@ record!(Fingerprint { index, term, checksum });
 impl Message {
     /// Whether the message must pass between starts that have not admitted each other.
     pub(crate) fn is_datagram(&self) -> bool {
-        matches!(self, Message::Hello(_) | Message::Rejection { .. })
+        matches!(
+            self,
+            Message::Hello(_)
+                | Message::Rejection { .. }
+                | Message::Unfounded(_)
+                | Message::Founded(_)
+        )
     }
 
     /// Encodes the message.

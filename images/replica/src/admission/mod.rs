@@ -6,8 +6,11 @@
 //! One whose record is not contained in it rejects the node, which notes that on its disk and stays muted for
 //! ever. Otherwise it takes part when all members have answered, or when it has waited long enough for those
 //! that do not. Each member ignores a start that it has not checked itself, so these still get their say.
+//!
+//! A founder with an empty disk may have to wait for more than that (`founding`).
 
 mod evidence;
+mod founding;
 mod hello;
 mod message;
 mod notes;
@@ -25,6 +28,8 @@ use raft::{Configuration, Promise};
 
 use evidence::UNREADABLE;
 pub use evidence::{History, Record, STARTS_MAX};
+use founding::FoundingStage;
+pub use founding::{Founding, Unfounded};
 use hello::HELLO_INTERVAL;
 pub use message::{Fingerprint, Hello, Message};
 pub use notes::{PeerProgress, Verdict};
@@ -84,6 +89,8 @@ struct Contact {
     told: Option<Record>,
     /// The contact's last start that was rejected here.
     rejected: Option<Life>,
+    /// Whether the contact has said that it waits for the founding.
+    is_unfounded: bool,
 }
 
 /// The admission service.
@@ -94,6 +101,7 @@ pub struct Admission {
     /// This start, and how far it has come.
     own: Record,
     stage: Stage,
+    founding: FoundingStage,
     /// Invariant: `Denied` if, and only if, the notes have a verdict.
     state: AdmissionState,
     contacts: BTreeMap<NodeId, Contact>,
@@ -132,6 +140,7 @@ impl Admission {
             notes,
             own: Record { life, raft: found, signed: 0 },
             stage: Stage::Reading,
+            founding: FoundingStage::Exempt,
             state,
             contacts: BTreeMap::new(),
             admission_timeout: admission_timeout.as_millis().div_ceil(HELLO_INTERVAL.as_millis()),
@@ -216,6 +225,8 @@ impl Admission {
                 self.take_rejection(from, record, now);
             }
             Message::Progress(record) => self.take_progress(from, record, now),
+            Message::Unfounded(life) => self.take_unfounded(from, life),
+            Message::Founded(life) => self.take_founded(life, now),
             Message::Rejection { .. } | Message::Assumed(_) | Message::Differs(_) => {}
         }
     }

@@ -6,7 +6,7 @@ use wire::{Lane, ServiceId, TraceContext};
 
 use super::{LogOutput, Member, ReplicatedLog};
 use crate::Signed;
-use crate::admission::{AdmissionState, Message, Output};
+use crate::admission::{AdmissionState, Message, Output, Unfounded};
 
 impl ReplicatedLog {
     /// Reports how many durable records the node has of what it has signed; `None` if it cannot sign. A start
@@ -19,6 +19,14 @@ impl ReplicatedLog {
             }
             None => {}
         }
+    }
+
+    /// Founds the cluster at the operator's command. Returns `None` if the node is still reading its disk.
+    ///
+    /// # Errors
+    /// If other founders are missing.
+    pub fn found(&mut self, now: Instant) -> Option<Result<(), Unfounded>> {
+        Some(self.member.as_mut()?.admission.found(now))
     }
 
     #[inline(never)]

@@ -168,9 +168,14 @@ impl ReplicatedLog {
         let is_encrypted = notes.is_encrypted;
         self.recall_key(notes.key.as_deref());
         let mut admission =
-            Admission::new(notes, life, promise_of(recovered), self.config.admission_timeout);
+            Admission::new(notes, life, promise_of(recovered), self.config.admission_timeout)
+                .with_founding(self.config.founding);
         if let Signed::Known(signed) = self.config.signed {
             admission.handle_signed(signed, now);
+        }
+        if admission.unfounded().is_some() {
+            let text = "the disk is empty, so this node waits until the cluster is founded; see 'raft status'";
+            self.outputs.push_back(LogOutput::Log(Level::Info, "members", text.into()));
         }
         let links = links::Config {
             id: config.id,

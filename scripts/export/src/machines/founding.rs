@@ -17,7 +17,7 @@ use super::{NextSteps, Plan, Request};
 /// Writes the files of a new cluster. `selected` is the folder of the cluster of `--name`.
 pub(crate) fn found(selected: &Folder, request: &Request) -> anyhow::Result<()> {
     let next_steps = |plan: &Plan<'_>| NextSteps {
-        status: plan.state.command(&format!("--context {} status", plan.cluster.name)),
+        status: plan.state.command(&format!("--context {} status --wait", plan.cluster.name)),
         with_secrets: format!(
             "Keep a copy of {}: backups and new nodes need it.",
             script::explicit_word(&request.folder.join(master::FILE))
@@ -37,6 +37,7 @@ pub(crate) fn found(selected: &Folder, request: &Request) -> anyhow::Result<()> 
         plan.save_context(Access {
             cluster: Some(plan.cluster.id.clone()),
             ca,
+            is_unfounded: true,
             ..Access::default()
         })?;
         Ok(plan)

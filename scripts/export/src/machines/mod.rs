@@ -20,7 +20,7 @@ use base::Host;
 use base64ct::{Base64, Encoding};
 use crypto::Digest;
 use hostkit::state_dir::StateDir;
-use hostkit::{file, interrupt, script, text};
+use hostkit::{file, image, interrupt, script, text};
 use launcher::creation::DISK_MIB_DEFAULT;
 use launcher::secrets::{link_keys, token};
 use launcher::settings::{append, tracing};
@@ -35,6 +35,8 @@ pub(super) use joining::join;
 
 /// A boot loader with UEFI needs more than the 64 MiB of a local node.
 const MEMORY_MIB_DEFAULT: u32 = 256;
+/// The setting that keeps these files from founding the cluster a second time.
+const FOUNDING: &str = "coterie.founding";
 
 /// The options for such machines.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -248,15 +250,23 @@ impl Plan<'_> {
         words.extend((options.reads == Some(Reads::Lease)).then(|| "coterie.reads=lease".into()));
         words.extend(options.dns.and_then(|it| it.0).map(|server| format!("coterie.dns={server}")));
         words.extend(options.ring_size.map(|size| format!("coterie.ring={size}")));
+        let appended = append::of_node(options.append.as_deref().unwrap_or_default(), id);
+        if is_founder && !appended.contains(FOUNDING) && self.image_has_setting(FOUNDING)? {
+            words.push(format!("{FOUNDING}=command"));
+        }
         let traced = options.configure_tracing(self.cluster.clone())?;
         super::plan::check_reach(&Description {
             dns: options.dns.and_then(|it| it.0),
             ..traced.clone()
         })?;
-        let more = tracing::settings(&traced)
-            + &append::of_node(options.append.as_deref().unwrap_or_default(), id);
+        let more = tracing::settings(&traced) + &appended;
         words.extend(more.split_whitespace().map(String::from));
         Ok(words)
+    }
+
+    fn image_has_setting(&self, name: &str) -> anyhow::Result<bool> {
+        let image = image::read_bootable(self.state, self.request.options.image.as_deref())?;
+        Ok(node::image_has_setting(&image, name))
     }
 
     fn to_json(&self, folder: &Path) -> Value {
@@ -290,7 +300,7 @@ impl Plan<'_> {
             false => super::not_locked(request.options.http.unwrap_or(self.cluster.http)),
         };
         format!(
-            "exported cluster '{name}' for {}\n\n{}\n{}\nThen see '{status}'.\n\n\
+            "exported cluster '{name}' for {}\n\n{}\n{}\nThen run '{status}'.\n\n\
              The files have secrets. {with_secrets}\n",
             request.tool.name(),
             text::align(&rows),

@@ -1,5 +1,6 @@
 //! A remote cluster that has described itself.
 
+mod founding;
 mod interface;
 mod upgrade;
 
@@ -22,6 +23,15 @@ use crate::discovery::{Addresses, Console, Discovered, Member, NOWHERE, Probe};
 
 /// In the state directory: what commands remember about remote clusters, none of which they need to begin.
 const FOLDERS: &str = ".remote";
+
+/// The folder in which commands keep the public keys and the old ledgers of the cluster with this identity.
+/// It need not exist.
+///
+/// # Errors
+/// If the user has no state directory.
+pub fn folder_of(state: &StateDir, cluster: &str) -> anyhow::Result<Folder> {
+    Folder::within(state, &state.path()?.join(FOLDERS), cluster)
+}
 
 /// A cluster that is reached through the HTTP ports of its nodes. Clones share what they learn.
 #[derive(Clone)]
@@ -49,7 +59,7 @@ impl Remote {
         let probe = Probe { credentials: access.credentials(), cluster: access.cluster.clone() };
         let Discovered { mut description, addresses, keys } = probe.discover(&access.endpoints)?;
         description.name = context.as_ref().unwrap_or(&description.id).clone();
-        let folder = Folder::within(state, &state.path()?.join(FOLDERS), &description.id)?;
+        let folder = folder_of(state, &description.id)?;
         for node in description.node_numbers() {
             let path = folder.join(Relative::node_folder(node));
             fs::create_dir_all(&path).with_context(|| format!("{}", path.display()))?;
@@ -64,7 +74,11 @@ impl Remote {
         }
         let addresses = Arc::new(Mutex::new(addresses));
         let learnt = LearntAnchors::default();
-        Ok(Remote { description, folder, options, context, access, addresses, learnt })
+        let remote = Remote { description, folder, options, context, access, addresses, learnt };
+        if remote.access.is_unfounded {
+            remote.found_if_ready()?;
+        }
+        Ok(remote)
     }
 
     /// The host of each member, at which a new node finds it.
@@ -103,6 +117,7 @@ impl Remote {
         access.token = access.token.or(known.token);
         access.ca = access.ca.or(known.ca);
         access.key = known.key;
+        access.is_unfounded = known.is_unfounded;
         contexts::save(state, name, &access)?;
         let default = contexts::command(state, &format!("use {name}"));
         Ok(writeln!(

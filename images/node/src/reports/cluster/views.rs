@@ -10,7 +10,7 @@ use net::routes::Routes;
 use raft::{
     Configuration, DamageStatus, ElectionOutcome, PeerStatus, ProgressState, RaftNode, RaftState,
 };
-use replica::admission::{Admission, AdmissionState};
+use replica::admission::{Admission, AdmissionState, Unfounded};
 use replica::members::Members;
 use shell::{Listing, Record, Value};
 use wire::FrameError;
@@ -33,6 +33,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("health", health.state.name())
         .with("health_reason", health.reason.map(Value::text))
         .with("admission", view.admission.and_then(|it| admission(it, links)))
+        .with("founding", view.admission.and_then(founding))
         .with("joining", members.problem(raft).map(Value::text))
         .with("leader", status.leader.map(NodeId::get))
         .with("term", status.term.0)
@@ -83,6 +84,11 @@ pub(super) fn formats(members: &Members) -> Record {
         .with("is_holding", formats.is_holding)
 }
 
+/// How far the founding has come; null unless this node waits for it.
+fn founding(admission: &Admission) -> Option<&'static str> {
+    admission.unfounded().map(|it| if it == Unfounded::Ready { "ready" } else { "waiting" })
+}
+
 /// Why this start does not take part in consensus; null if it does.
 fn admission(admission: &Admission, links: &Links) -> Option<Value> {
     if let Some(verdict) = admission.verdict() {
@@ -96,6 +102,9 @@ fn admission(admission: &Admission, links: &Links) -> Option<Value> {
         }
         false => "",
     };
+    if let Some(reason) = admission.unfounded() {
+        return Some(Value::text(format_args!("{reason}{hint}")));
+    }
     (admission.state() == AdmissionState::Pending).then(|| {
         Value::text(format_args!(
             "waiting for these members to check its disk: {}{hint}",

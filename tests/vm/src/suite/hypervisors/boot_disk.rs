@@ -267,6 +267,8 @@ pub fn platforms(world: &mut World) -> Result<()> {
             tool,
             &folder,
             "--open",
+            "--append",
+            "coterie.founding=unanimous",
             "--node",
             "10.0.2.15",
             "--image",

@@ -38,6 +38,10 @@ pub fn found_with(world: &mut World, options: &[&str]) -> Result<Site> {
         site.install(node, "export", node)?;
         start(&mut site, node)?;
     }
+    wait::retry("the founding", BOOTS_WITHIN, || {
+        wait::sleep(Duration::from_millis(500))?;
+        site.expect(&["sh", "1", "raft found"], true, "is founded")
+    })?;
     site.await_health(&NODES)?;
     Ok(site)
 }
