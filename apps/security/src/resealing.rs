@@ -31,10 +31,8 @@ struct Sealed<'a> {
 }
 
 impl State {
-    /// The values that are sealed with a generation of `key` that is no longer in use.
-    fn stale<'a>(&'a self, key: &'a SealingKey) -> impl Iterator<Item = Sealed<'a>> {
-        let used = self.authorities.sealer(key).name();
-        let is_stale = move |name| name != used && key.generations().any(|it| it.name() == name);
+    /// All secrets, and the keys of all certificates.
+    fn sealed(&self) -> impl Iterator<Item = Sealed<'_>> {
         let secrets = self
             .secrets
             .iter()
@@ -43,9 +41,22 @@ impl State {
             .certificates
             .iter()
             .map(|certificate| Sealed { secret_name: None, bytes: &certificate.sealed_key });
-        secrets
-            .chain(certificates)
-            .filter(move |sealed| KeyName::of_sealed(sealed.bytes).is_some_and(is_stale))
+        secrets.chain(certificates)
+    }
+
+    /// The values that are sealed with a generation of `key` that is no longer in use.
+    fn stale<'a>(&'a self, key: &'a SealingKey) -> impl Iterator<Item = Sealed<'a>> {
+        let used = self.authorities.sealer(key).name();
+        let is_stale = move |name| name != used && key.generations().any(|it| it.name() == name);
+        self.sealed().filter(move |sealed| KeyName::of_sealed(sealed.bytes).is_some_and(is_stale))
+    }
+
+    /// Whether `key` includes every master key that the state names. A state names none while it has the
+    /// cluster's first key, and neither secrets nor certificates.
+    pub fn is_opened_by(&self, key: &SealingKey) -> bool {
+        let names = self.sealed().filter_map(|sealed| KeyName::of_sealed(sealed.bytes));
+        let mut names = names.chain(self.authorities.current.key);
+        names.all(|name| key.generations().any(|it| it.name() == name))
     }
 
     /// The number of secrets and certificates that have yet to be sealed again.

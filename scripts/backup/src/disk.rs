@@ -5,8 +5,9 @@ use base::{ClusterId, LogIndex, NodeId, Term};
 use block::SECTOR_BYTES;
 use crypto::Digest;
 use ledger_service::Region;
+use node::admission::PeerProgress;
 use node::offline::Replay;
-use raft::{LogEntry, Payload};
+use raft::{Configuration, LogEntry, Payload};
 use store::{Kind, Record, Recovered, Table};
 
 use crate::device::{Device, Overlay};
@@ -45,8 +46,17 @@ pub struct Replayed {
     pub end: LogEnd,
     /// The latest term that the node has seen.
     pub latest_term: Term,
+    /// Whether the other members have rejected the disk.
+    pub is_rejected: bool,
     /// The encoded members as of the state; nothing if the log has never named them.
     pub(crate) members: Vec<u8>,
+}
+
+impl Replayed {
+    /// The members as of the state; none if the log has never named them.
+    pub fn members(&self) -> Vec<NodeId> {
+        Configuration::decode(&self.members).map(|it| it.members().collect()).unwrap_or_default()
+    }
 }
 
 /// The disk of a node that is off, or a copy of one moment.
@@ -68,6 +78,22 @@ impl<'a> NodeDisk<'a> {
         cluster: ClusterId,
         node: NodeId,
     ) -> anyhow::Result<NodeDisk<'a>> {
+        let disk = NodeDisk::open_any(device)?;
+        let table = &disk.table;
+        ensure!(
+            disk.owner() == (cluster, node),
+            "the disk belongs to node {} of cluster {}",
+            table.node,
+            table.cluster
+        );
+        Ok(disk)
+    }
+
+    /// Finds the partitions, whichever node the disk belongs to.
+    ///
+    /// # Errors
+    /// If it is not the disk of a node.
+    pub fn open_any(device: &'a dyn Device) -> anyhow::Result<NodeDisk<'a>> {
         let mut front = vec![0; Table::FRONT_SECTORS as usize * SECTOR_BYTES];
         Overlay::new(device, Table::FRONT_SECTORS).read(0, &mut front)?;
         let Some(table) = Table::find(&front) else {
@@ -76,12 +102,6 @@ impl<'a> NodeDisk<'a> {
                 "this is not the disk of a node, or both copies of its partition table are damaged"
             );
         };
-        ensure!(
-            (table.cluster, table.node) == (cluster, node),
-            "the disk belongs to node {} of cluster {}",
-            table.node,
-            table.cluster
-        );
         let region = Region::find(&front, device.sectors(), false);
         // With the size of the file, the store would move into space that was added since its last start.
         let ends =
@@ -90,12 +110,18 @@ impl<'a> NodeDisk<'a> {
         Ok(NodeDisk { device, table, region, sectors })
     }
 
+    /// The size that the disk should have.
+    pub fn sectors(&self) -> u64 {
+        self.sectors
+    }
+
     /// Whether the disk is shorter than when it was formatted.
     pub fn is_truncated(&self) -> bool {
         self.device.sectors() < self.sectors
     }
 
-    fn owner(&self) -> (ClusterId, NodeId) {
+    /// The cluster and the node that the disk belongs to.
+    pub fn owner(&self) -> (ClusterId, NodeId) {
         (self.table.cluster, self.table.node)
     }
 
@@ -154,15 +180,18 @@ impl<'a> NodeDisk<'a> {
         }
         ensure!(reached.index > LogIndex(0), "the disk has no intact entry of the log");
         let latest_term = log.found.hard_state.term;
+        let is_rejected =
+            PeerProgress::decode(&log.found.notes).is_ok_and(|it| it.verdict.is_some());
         let state = State::of(replay)?;
-        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, members })
+        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, is_rejected, members })
     }
 
     pub(crate) fn images_partition(&self) -> Option<store::Partition> {
         self.table.partition(Kind::IMAGES)
     }
 
-    pub(crate) fn has_ledger(&self) -> bool {
+    /// Whether the disk has partitions for the ledger.
+    pub fn has_ledger(&self) -> bool {
         self.region.is_some()
     }
 

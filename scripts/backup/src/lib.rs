@@ -27,6 +27,7 @@ mod manifest;
 mod master_key;
 mod merging;
 mod overwriting;
+mod partition;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -44,4 +45,5 @@ pub use keys::Keys;
 pub use manifest::{Contents, ImageSummary, LedgerSummary, Link, Manifest};
 pub use master_key::MasterKey;
 pub use overwriting::NotEmpty;
+pub use partition::DataPartition;
 pub use state::State;

@@ -103,6 +103,8 @@ impl LedgerSummary {
 /// A sentence for each ledger that another one references, and that is not there as it was.
 pub(crate) fn broken_links(ledgers: &[LedgerSummary]) -> impl Iterator<Item = String> {
     let links = ledgers.iter().filter_map(|ledger| ledger.previous.as_ref());
+    // Nothing is lost with a ledger that had no entries.
+    let links = links.filter(|link| link.entries > 0);
     links.filter(|link| ledgers.iter().all(|ledger| ledger.end != **link)).map(|link| {
         let cluster = &link.cluster;
         let entries = link.entries;

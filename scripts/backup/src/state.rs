@@ -117,13 +117,18 @@ impl State {
         images
     }
 
+    /// The memory that the keys and values take in a node, in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.machine.memory_bytes() as u64
+    }
+
     pub(crate) fn contents(&self) -> Contents {
         let containers = self.schedule.containers().values();
         Contents {
             index: self.index().0,
             keys: self.machine.len() as u64,
             expiring_keys: self.machine.deadlines() as u64,
-            memory_bytes: self.machine.memory_bytes() as u64,
+            memory_bytes: self.memory_bytes(),
             services: self.registry.services().count() as u64,
             instances: self.registry.instance_count() as u64,
             routes: self.registry.routes().count() as u64,

@@ -11,20 +11,11 @@ use api::keys;
 use backup::audit::{self, Audit, Earlier, Flaw, audit_disk, audit_file};
 use backup::{ARCHIVE_MAGIC, Keys};
 use hostkit::progress::Progress;
-use nix::fcntl::{FcntlArg, fcntl};
-use operations::backups::ledgers;
+use hostkit::state_dir::StateDir;
+use operations::backups::{disk_file, ledgers};
 
 /// Exit status if the command line is wrong or a file cannot be read.
 const NOT_STARTED: u8 = 2;
-
-/// A lock that conflicts with every other one.
-const WHOLE_FILE: libc::flock = libc::flock {
-    l_type: libc::F_WRLCK as libc::c_short,
-    l_whence: libc::SEEK_SET as libc::c_short,
-    l_start: 0,
-    l_len: 0,
-    l_pid: 0,
-};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -46,8 +37,8 @@ pub(crate) struct Options {
     is_json: bool,
 }
 
-pub(crate) fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    let audit = match verify(options) {
+pub(crate) fn run(state: &StateDir, options: &Options) -> anyhow::Result<ExitCode> {
+    let audit = match verify(state, options) {
         Ok(audit) => audit,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -78,41 +69,29 @@ fn print_entry(audit: &Audit, position: u64) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn verify(options: &Options) -> anyhow::Result<Audit> {
+fn verify(state: &StateDir, options: &Options) -> anyhow::Result<Audit> {
     let keys = keys::read_public(&options.keys)?;
     let mut audit =
-        verify_one(options, &keys).with_context(|| options.image.display().to_string())?;
+        verify_one(state, options, &keys).with_context(|| options.image.display().to_string())?;
     if options.entry.is_none() {
         follow(&mut audit, &folder_of_earlier(options)?)?;
     }
     Ok(audit)
 }
 
-fn verify_one(options: &Options, keys: &Keys) -> anyhow::Result<Audit> {
-    let mut file = open_unused(&options.image)?;
+fn verify_one(state: &StateDir, options: &Options, keys: &Keys) -> anyhow::Result<Audit> {
+    let mut file = File::open(&options.image)?;
     let mut start = Vec::new();
     (&file).take(ARCHIVE_MAGIC.len() as u64).read_to_end(&mut start)?;
     file.rewind()?;
     if start == ARCHIVE_MAGIC {
         return Ok(audit_file(&mut file, keys, options.entry));
     }
+    let disk = disk_file::open(state, &options.image)?;
     let mut progress = Progress::new();
-    Ok(audit_disk(&file, keys, options.entry, &mut |done, of| {
+    Ok(audit_disk(&disk, keys, options.entry, &mut |done, of| {
         progress.show(&format!("verified {} % of {of} records", done * 100 / of.max(1)));
     })?)
-}
-
-/// Opens an image unless it is locked, as QEMU does with those that it uses.
-fn open_unused(path: &Path) -> anyhow::Result<File> {
-    let file = File::open(path)?;
-    let mut lock = WHOLE_FILE;
-    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock))?;
-    let is_unused = lock.l_type == libc::F_UNLCK as libc::c_short;
-    anyhow::ensure!(
-        is_unused,
-        "a running machine is using this disk; stop the machine or use a copy"
-    );
-    Ok(file)
 }
 
 /// Follows the references back from an audited ledger, as far as their files are in this folder.
@@ -157,22 +136,4 @@ fn folder_of_earlier(options: &Options) -> anyhow::Result<PathBuf> {
     let above = keys.ancestors().nth(2).unwrap_or(&keys);
     let inside = above.join(ledgers::FOLDER);
     Ok(if inside.is_dir() || !above.ends_with(ledgers::FOLDER) { inside } else { above.to_owned() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// QEMU locks bytes from 100 on.
-    #[test]
-    fn a_disk_in_use_is_refused() {
-        let (machine, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
-        let l_type = libc::F_RDLCK as libc::c_short;
-        let lock = libc::flock { l_type, l_start: 100, l_len: 1, ..WHOLE_FILE };
-        fcntl(&machine, FcntlArg::F_OFD_SETLK(&lock)).unwrap();
-        let error = open_unused(&path).unwrap_err().to_string();
-        assert!(error.contains("a running machine is using this disk"), "{error}");
-        drop(machine);
-        open_unused(&path).unwrap();
-    }
 }

@@ -36,9 +36,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         up: UpArguments,
     },
-    /// List what one surviving disk has and may lack, and create a new cluster from it
+    /// List what the surviving disks have and may lack, and make a new cluster or a backup from them
     ///
-    /// Takes the options of 'up'.
+    /// A local cluster is replaced by a new one, which takes the options of 'up'. With --output, the data of
+    /// any cluster, or of copies of its disks, becomes a backup that 'restore' puts on new machines.
     Recover(Recover),
     /// Copy the keys and leases of a running etcd into the cluster, and compare the two
     ///
@@ -88,7 +89,8 @@ impl Command {
     pub(crate) fn needs_cluster(&self) -> bool {
         match self {
             Self::Backup { file, .. } | Self::Restore { file, .. } => !file.verify,
-            Self::Recover(_) | Self::Import(_) => true,
+            Self::Recover(arguments) => arguments.needs_cluster(),
+            Self::Import(_) => true,
             Self::Audit(_) => false,
         }
     }
@@ -111,9 +113,9 @@ impl Command {
             Self::Restore { file, up } => {
                 restore(&target?, file.source(), up.load()?, file.is_json)?
             }
-            Self::Recover(arguments) => recover(target?.folder()?, arguments)?,
+            Self::Recover(arguments) => recover(state, target, arguments)?,
             Self::Import(options) => return import::run(&target?, &options),
-            Self::Audit(options) => return audit::run(&options),
+            Self::Audit(options) => return audit::run(state, &options),
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -64,6 +64,7 @@ impl Target {
                 "'{} {option} export TOOL DIR --node ADDRESS' prepares a node",
                 script::call("cluster")
             ),
+            "recover" => "'recover --output FILE' saves what is left of it as a backup".into(),
             "shell" => "'sh NODE COMMAND' runs one command".into(),
             "stop" => "'sh NODE poweroff' shuts a node down".into(),
             _ => "for a cluster on this computer, add --name NAME".into(),

@@ -168,6 +168,9 @@ pub trait Cluster: Sync {
     /// Whether a node is known to have lost its disk for good.
     fn is_disk_lost(&self, node: u16) -> bool;
 
+    /// What this computer knows about the past of a node's disk, beyond what the disk itself says.
+    fn disk_history(&self, node: u16) -> DiskHistory;
+
     /// The entries of the ledger on the disk of a node.
     fn stored_entries(&self, node: u16, progress: &mut Progress) -> StoredEntries;
 
@@ -260,6 +263,8 @@ pub enum Advice {
     EnlargeLedger,
     /// The command line that gets the cluster another node.
     AddNode,
+    /// The command line that saves the data of this node, when the majority is lost.
+    RecoverFrom(u16),
     /// The whole message for a cluster in which no node has a known port for etcd clients.
     NoEtcdPort,
 }
@@ -351,6 +356,15 @@ impl ShellAnswer {
 #[derive(Debug, thiserror::Error)]
 #[error("the command was not run")]
 pub struct NotRun;
+
+/// The past of a disk. By default nothing is known.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskHistory {
+    /// Whether the disk is known to be older than one that its node has run with.
+    pub is_old_copy: bool,
+    /// When the disk was last written, in seconds since 1970.
+    pub written: Option<u64>,
+}
 
 /// The entries of the ledger on one disk. By default nothing is known.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

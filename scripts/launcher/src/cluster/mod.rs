@@ -8,13 +8,14 @@ mod web_console;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use anyhow::Context;
 use api::cluster::upgrade::{ImageChange, UpgradeRequest};
 use api::cluster::{
-    Advice, ConsoleLink, DiskFate, Lack, MachineKind, MachineSize, Protocol, ShellAnswer,
-    StoredEntries, TrustChange,
+    Advice, ConsoleLink, DiskFate, DiskHistory, Lack, MachineKind, MachineSize, Protocol,
+    ShellAnswer, StoredEntries, TrustChange,
 };
 use api::description::Description;
 use api::folder::{Folder, Lock};
@@ -27,7 +28,7 @@ use hostkit::file;
 use hostkit::progress::Progress;
 use tls::Certificate;
 
-use crate::disks::{self, Problem};
+use crate::disks::{self, Problem, starts};
 use crate::machines::{launch, paused};
 use crate::ports::{etcd_ports, optional};
 use crate::secrets::{self, anchors, link_keys, master, token};
@@ -91,6 +92,7 @@ impl Cluster for Local {
                 ))
             ),
             Advice::AddNode => self.command("add"),
+            Advice::RecoverFrom(node) => self.command(&format!("recover --from {node}")),
             Advice::NoEtcdPort => format!(
                 "no node has an etcd port; if the image is too old, run '{}'",
                 self.command("upgrade")
@@ -224,6 +226,15 @@ impl Cluster for Local {
 
     fn is_disk_lost(&self, node: u16) -> bool {
         matches!(disks::problem(self, node), Ok(Some(problem)) if problem.is_lost())
+    }
+
+    fn disk_history(&self, node: u16) -> DiskHistory {
+        let file = disks::path(self, node).metadata().ok();
+        DiskHistory {
+            is_old_copy: starts::setback(self, node).is_some()
+                || starts::verdict(self, node).is_some(),
+            written: file.map(|it| it.mtime().max(0).cast_unsigned()),
+        }
     }
 
     fn stored_entries(&self, node: u16, progress: &mut Progress) -> StoredEntries {

@@ -5,10 +5,11 @@ use std::time::Duration;
 use anyhow::Context;
 use api::activity::{self, Watched};
 use api::cluster::{Advice, MachineSize};
-use api::description::node_id;
+use api::description::{Description, node_id};
+use api::folder::Folder;
 use api::{Cluster, client, keys, status};
-use backup::{Collector, Device, NodeDisk, Origin, Replayed};
-use base::LogIndex;
+use backup::{Collector, Device, Keys, NodeDisk, Origin, Replayed};
+use base::{ClusterId, LogIndex};
 use hostkit::{clock, interrupt};
 
 use super::settings::Settings;
@@ -37,34 +38,47 @@ pub(super) fn replay(disk: &NodeDisk<'_>, committed: Option<u64>) -> anyhow::Res
     disk.replay(committed.map(LogIndex), MEMORY_BYTES)
 }
 
-/// A backup in the making, in the cluster's folder.
-pub(super) struct Collection<'a> {
-    cluster: &'a dyn Cluster,
+/// What a backup of this cluster says about where it comes from.
+pub(super) fn origin_of(cluster: &dyn Cluster, size: MachineSize) -> anyhow::Result<Origin> {
+    let public = || keys::read_public(&keys::public_path(cluster.folder().path()));
+    let keys = cluster.description().has_keys.then(public).transpose()?;
+    origin(cluster.description(), keys, size)
+}
+
+/// The origin of a backup that begins now. `keys` are those of the ledger, if there is one.
+pub(super) fn origin(
+    description: &Description,
+    keys: Option<Keys>,
+    size: MachineSize,
+) -> anyhow::Result<Origin> {
+    Ok(Origin {
+        name: description.name.clone(),
+        cluster: description.cluster_id()?,
+        keys,
+        created: clock::since_1970().as_secs(),
+        settings: serde_json::to_value(Settings::of(description, size))?,
+    })
+}
+
+/// A backup in the making.
+pub(super) struct Collection {
+    cluster: ClusterId,
     collector: Collector<Watched>,
     /// The disks that could not be read.
     failures: Vec<String>,
 }
 
-impl<'a> Collection<'a> {
+impl Collection {
+    /// Begins with a state, and the earlier ledgers in the cluster's `folder`, which also takes temporary files.
     pub(super) fn new(
-        cluster: &'a dyn Cluster,
-        size: MachineSize,
+        origin: Origin,
+        folder: &Folder,
         state: Replayed,
-    ) -> anyhow::Result<Collection<'a>> {
-        let public = cluster
-            .description()
-            .has_keys
-            .then(|| keys::read_public(&keys::public_path(cluster.folder().path())));
-        let origin = Origin {
-            name: cluster.description().name.clone(),
-            cluster: cluster.description().cluster_id()?,
-            keys: public.transpose()?,
-            created: clock::since_1970().as_secs(),
-            settings: serde_json::to_value(Settings::of(cluster.description(), size))?,
-        };
-        let mut collector = Collector::new(origin, state, Watched(cluster.folder().scratch()?));
+    ) -> anyhow::Result<Collection> {
+        let cluster = origin.cluster;
+        let mut collector = Collector::new(origin, state, Watched(folder.scratch()?));
         activity::announce("verifying the earlier ledgers");
-        for ledger in ledgers::all(&cluster.folder().join(ledgers::FOLDER)) {
+        for ledger in ledgers::all(&folder.join(ledgers::FOLDER)) {
             match ledger.open() {
                 Ok((keys, file)) => {
                     collector.add_earlier(&keys, std::io::BufReader::new(Watched(file)))?
@@ -82,7 +96,8 @@ impl<'a> Collection<'a> {
         file: anyhow::Result<Box<dyn Device>>,
     ) -> anyhow::Result<()> {
         let added = file.and_then(|file| {
-            self.collector.add(node_id(node)?, &open(self.cluster, node, &*file)?)
+            let node = node_id(node)?;
+            self.collector.add(node, &NodeDisk::open(&*file, self.cluster, node)?)
         });
         self.failures
             .extend(added.err().map(|error| format!("the disk of node {node}: {error:#}")));
@@ -94,8 +109,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Waits for the batches that the replicas have voted for, while enough of them run to decide them.
-    fn await_decisions(&mut self) -> anyhow::Result<()> {
-        let cluster = self.cluster;
+    fn await_decisions(&mut self, cluster: &dyn Cluster) -> anyhow::Result<()> {
         let deadline = clock::now() + TIMEOUT;
         while let Some(batch) = self.collector.awaited_batch() {
             activity::announce("waiting for the ledger's latest entries");
@@ -145,14 +159,14 @@ pub(super) struct Committed {
 /// Collects everything that the running cluster has acknowledged so far.
 pub(super) fn from_running(cluster: &dyn Cluster, size: MachineSize) -> anyhow::Result<Collected> {
     let Committed { node: first, disk, replayed } = committed_state(cluster)?;
-    let mut collection = Collection::new(cluster, size, replayed)?;
+    let mut collection = Collection::new(origin_of(cluster, size)?, cluster.folder(), replayed)?;
     collection.add(first, Ok(disk))?;
     for node in followers_first(cluster).into_iter().filter(|node| *node != first) {
         if collection.collector.wants_more() {
             collection.add(node, cluster.read_disk(node))?;
         }
     }
-    collection.await_decisions()?;
+    collection.await_decisions(cluster)?;
     let Collected { collector, mut warnings } = collection.finish();
     warnings.extend(collector.doubts().iter().map(|doubt| format!("the backup may lack {doubt}")));
     Ok(Collected { collector, warnings })
@@ -197,8 +211,8 @@ pub(super) fn committed_state(cluster: &dyn Cluster) -> anyhow::Result<Committed
     anyhow::ensure!(failures.is_empty(), "no disk could be read:\n{}", summary::list(&failures));
     anyhow::bail!(
         "no majority of the nodes answers, so it is unknown what is committed. Start the others {starting}; \
-         if their disks are lost, create a new cluster with '{}'",
-        cluster.command(&format!("recover --from {survivor}"))
+         if their disks are lost, save what is left with '{}'",
+        cluster.advice(Advice::RecoverFrom(survivor))
     )
 }
 

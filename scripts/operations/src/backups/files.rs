@@ -1,13 +1,17 @@
 //! The files of backups.
 
 use std::fs::{self, File};
-use std::io::{BufReader, ErrorKind};
-use std::path::Path;
+use std::io::{BufReader, ErrorKind, Seek};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::Context;
 use api::activity::{self, Watched};
 use backup::Backup;
 use hostkit::file::{self, Draft};
+use hostkit::interrupt;
 use hostkit::state_dir::StateDir;
 
 /// A backup in a file.
@@ -16,6 +20,8 @@ pub(super) type Opened = Backup<BufReader<Watched>>;
 /// So many bytes at the start of a file tell whether it is a backup.
 const START_BYTES: u64 = 512;
 const BUFFER_BYTES: usize = 1 << 16;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Opens and verifies a backup that is not encrypted.
 pub(super) fn open(file: File) -> anyhow::Result<Opened> {
@@ -25,9 +31,45 @@ pub(super) fn open(file: File) -> anyhow::Result<Opened> {
 
 /// Creates a file without a name in the state directory, for commands that have no cluster.
 pub(super) fn scratch_in(state: &StateDir) -> anyhow::Result<File> {
+    Ok(file::scratch(&scratch_folder(state)?)?)
+}
+
+/// The state directory, which is created if necessary.
+pub(super) fn scratch_folder(state: &StateDir) -> anyhow::Result<PathBuf> {
     let folder = state.path()?;
     fs::create_dir_all(&folder)?;
-    Ok(file::scratch(&folder)?)
+    Ok(folder)
+}
+
+/// Returns the content of a file that was compressed with gzip, and any other file as it is.
+pub(super) fn decompress(state: &StateDir, file: File) -> anyhow::Result<File> {
+    let mut start = [0; GZIP_MAGIC.len()];
+    if file.read_exact_at(&mut start, 0).is_err() || start != GZIP_MAGIC {
+        return Ok(file);
+    }
+    let mut plain = scratch_in(state)?;
+    activity::announce("decompressing the backup");
+    run(Command::new("gzip").arg("-dc").stdin(file).stdout(plain.try_clone()?))
+        .context("gzip cannot decompress it")?;
+    plain.rewind()?;
+    Ok(plain)
+}
+
+/// Runs a program that may take minutes, with progress. Its messages become the error.
+pub(super) fn run(command: &mut Command) -> anyhow::Result<()> {
+    let child = command.stderr(Stdio::piped()).spawn()?;
+    let output = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| child.wait_with_output());
+        while !waiting.is_finished() {
+            // Ctrl-C reaches the program too, which then fails.
+            let _ = activity::advance(0);
+            std::thread::sleep(POLL_EVERY);
+        }
+        waiting.join().expect("waiting does not panic")
+    })?;
+    interrupt::check()?;
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
 }
 
 /// Creates a file that will replace `destination`, unless that is something other than a backup.
@@ -60,6 +102,23 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_compressed_file_is_read_whole_or_not_at_all() {
+        let folder = tempfile::tempdir().unwrap();
+        let state = StateDir::at(folder.path().into());
+        let read = |bytes: &[u8]| {
+            let path = folder.path().join("input");
+            fs::write(&path, bytes).unwrap();
+            let file = decompress(&state, File::open(path).unwrap())?;
+            anyhow::Ok(std::io::read_to_string(file)?)
+        };
+        let gzip = Command::new("sh").args(["-c", "echo content | gzip"]).output().unwrap().stdout;
+        assert_eq!(read(&gzip).unwrap(), "content\n");
+        assert_eq!([read(b"plain").unwrap(), read(b"").unwrap()], ["plain", ""]);
+        let error = format!("{:#}", read(&gzip[..gzip.len() - 1]).unwrap_err());
+        assert!(error.contains("gzip cannot decompress it"), "{error}");
+    }
 
     #[test]
     fn a_draft_replaces_only_a_backup_and_only_when_it_is_published() {

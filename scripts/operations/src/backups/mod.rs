@@ -3,14 +3,18 @@
 
 mod collecting;
 mod comparing;
+pub mod disk_file;
 mod encryption;
 mod files;
 mod filling;
 pub mod ledgers;
 mod recovering;
+mod remains;
+mod replacing;
 mod restoring;
 mod settings;
 mod summary;
+mod survey;
 
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Seek, Write};
@@ -93,6 +97,30 @@ impl Verified {
         }
         Output { json, text }
     }
+
+    /// Completes the draft of the backup at `path`, and describes it. With a key, the draft gets the encrypted
+    /// form of `plain`. Without one, it is `plain` already.
+    fn finish(
+        &self,
+        state: &StateDir,
+        plain: File,
+        draft: &Draft,
+        path: &Path,
+    ) -> anyhow::Result<Output> {
+        let name = || format!("{}", path.display());
+        let mut output = self.describe(path);
+        if let Some(key) = &self.key {
+            let kept = master_key::keep(state, key)?;
+            encryption::seal(key, plain, draft.file()?).with_context(name)?;
+            output.json["key_file"] = json!(kept.to_string_lossy());
+            output.text += &format!(
+                "\nOnly {} opens it. Keep a copy of that file on another computer.\n",
+                kept.display()
+            );
+        }
+        draft.file()?.sync_all().with_context(name)?;
+        Ok(output)
+    }
 }
 
 /// Writes and verifies a backup of a running cluster. `path` must be absolute, or `-` for standard output;
@@ -140,18 +168,7 @@ pub fn back_up(
     );
     let backup =
         files::open(plain.try_clone()?).context("the backup does not verify, and was deleted")?;
-    let verified = Verified { backup, key };
-    let mut output = verified.describe(path);
-    if let Some(key) = &verified.key {
-        let kept = master_key::keep(folder.state_dir(), key)?;
-        encryption::seal(key, plain, draft.file()?).with_context(name)?;
-        output.json["key_file"] = json!(kept.to_string_lossy());
-        output.text += &format!(
-            "\nOnly {} opens it. Keep a copy of that file on another computer.\n",
-            kept.display()
-        );
-    }
-    draft.file()?.sync_all().with_context(name)?;
+    let mut output = Verified { backup, key }.finish(folder.state_dir(), plain, &draft, path)?;
     output.json["warnings"] = json!(warnings);
     deliver(draft, path, output, is_json)
 }
@@ -238,7 +255,8 @@ impl Source<'_> {
     fn open(self, state: &StateDir, of_cluster: Option<MasterKey>) -> anyhow::Result<Verified> {
         let sources = KeySources { state, given: self.key, of_cluster };
         let verify = |file| {
-            let Unsealed { file, key } = encryption::unseal(file, &sources)?;
+            let Unsealed { file, key } =
+                encryption::unseal(files::decompress(state, file)?, &sources)?;
             anyhow::Ok(Verified { backup: files::open(file)?, key })
         };
         if self.path == STREAM {

@@ -90,12 +90,20 @@ pub(super) fn check_machines(backup: &Opened, memory_mib: u32) -> anyhow::Result
     check_memory(backup.manifest().contents.memory_bytes, memory_mib, old.memory_mib)
 }
 
-/// The estimate is cautious, so machines like those that have held the data always count as large enough.
+/// A cautious estimate of how many bytes of data a machine with this much memory has room for.
+fn room(mib: u32) -> u64 {
+    node::offline::data_bytes_in_memory(((mib as usize) << 20).saturating_sub(NOT_HEAP_BYTES))
+}
+
+/// The least memory among these sizes in MiB that has room for the data, or else the end of the range.
+pub(super) fn memory_for(data_bytes: u64, mut sizes: std::ops::Range<u32>) -> u32 {
+    let end = sizes.end;
+    sizes.find(|mib| room(*mib) >= data_bytes).unwrap_or(end)
+}
+
+/// Machines like those that have held the data always count as large enough.
 fn check_memory(data_bytes: u64, mib: u32, old_mib: u32) -> anyhow::Result<()> {
-    let room = |mib: u32| {
-        node::offline::data_bytes_in_memory(((mib as usize) << 20).saturating_sub(NOT_HEAP_BYTES))
-    };
-    let enough = (mib..old_mib).find(|mib| room(*mib) >= data_bytes).unwrap_or(old_mib.max(mib));
+    let enough = memory_for(data_bytes, mib..old_mib.max(mib));
     ensure!(
         enough == mib,
         "machines with {mib} MiB of memory are too small: the data takes {} KiB, and they have room for {} \

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use api::cluster::upgrade::{ImageChange, UpgradeRequest};
 use api::cluster::{
-    Advice, ConsoleLink, DiskFate, Lack, MachineKind, MachineSize, NotRun, Protocol, SHELL_TIMEOUT,
-    ShellAnswer, StoredEntries, TrustChange,
+    Advice, ConsoleLink, DiskFate, DiskHistory, Lack, MachineKind, MachineSize, NotRun, Protocol,
+    SHELL_TIMEOUT, ShellAnswer, StoredEntries, TrustChange,
 };
 use api::description::{DISK_MIB_MAX, DISK_MIB_MIN, Description, MEMORY_MIB_MAX, MEMORY_MIB_MIN};
 use api::folder::{Folder, Lock, Relative};
@@ -50,6 +50,7 @@ impl Cluster for Remote {
             Advice::NoOtherMember => "no other member answers; start them first".into(),
             Advice::EnlargeLedger => "at least double the disks, and restart the nodes".into(),
             Advice::AddNode => self.command("export TOOL DIR --node ADDRESS"),
+            Advice::RecoverFrom(_) => self.command("recover --output FILE"),
             Advice::NoEtcdPort => {
                 "the ports of the nodes are forwarded; name the etcd port of one with --to".into()
             }
@@ -208,6 +209,10 @@ impl Cluster for Remote {
 
     fn is_disk_lost(&self, _: u16) -> bool {
         false
+    }
+
+    fn disk_history(&self, _: u16) -> DiskHistory {
+        DiskHistory::default()
     }
 
     fn stored_entries(&self, node: u16, _: &mut Progress) -> StoredEntries {

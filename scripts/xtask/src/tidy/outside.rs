@@ -61,7 +61,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("etherparse", "vswitch"),
     ("fastrace", "native"),
     ("fatfs", "bootdisk fuzz export"),
-    ("libc", "vswitch hostkit launcher coterie"),
+    ("libc", "vswitch hostkit launcher operations"),
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "vm fuzz"),
     ("linux-loader", "vm"),

@@ -208,6 +208,7 @@ pub const AREAS: &[Area] = &[
         full("recover", 120, backups::recovered),
         default("recover-old", 90, backups::from_first_release).uses(&[RELEASES]),
         full("routed-restore", 300, hypervisors::routed::restored),
+        full("routed-recovery", 400, hypervisors::recovery::from_survivor),
         full("routed-cluster", 600, hypervisors::routed::operated),
         default("endpoint", 90, endpoint::local_cluster),
     ]},

@@ -7,6 +7,7 @@ pub mod kvm;
 pub mod lone;
 pub mod machines;
 pub mod paths;
+pub mod recovery;
 pub mod routed;
 mod saved;
 pub mod site;
