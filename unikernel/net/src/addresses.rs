@@ -82,10 +82,17 @@ impl Attachment {
         Some(Attachment { address: unicast(address)?, prefix, gateway })
     }
 
-    /// The neighbour that takes packets for this address.
-    pub fn next_hop(self, to: Ipv4Address) -> Option<Ipv4Address> {
-        let is_near = (to.to_bits() ^ self.address.to_bits()).leading_zeros() >= self.prefix.into();
-        if is_near { Some(to) } else { self.gateway }
+    /// The neighbour that takes packets for this address. The subnet comes first, then the narrowest of
+    /// `routes`, and then the gateway.
+    pub fn next_hop(self, routes: &[Route], to: Ipv4Address) -> Option<Ipv4Address> {
+        let is_in = |network: Ipv4Address, prefix: u8| {
+            (to.to_bits() ^ network.to_bits()).leading_zeros() >= prefix.into()
+        };
+        if is_in(self.address, self.prefix) {
+            return Some(to);
+        }
+        let routes = routes.iter().filter(|it| is_in(it.network, it.prefix));
+        routes.max_by_key(|it| it.prefix).map(|it| it.router.unwrap_or(to)).or(self.gateway)
     }
 }
 
@@ -93,5 +100,26 @@ impl fmt::Display for Attachment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.address, self.prefix)?;
         self.gateway.map_or(Ok(()), |gateway| write!(f, ",{gateway}"))
+    }
+}
+
+/// The way to a network other than the subnet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Route {
+    /// The first address of the network.
+    pub network: Ipv4Address,
+    /// Its prefix length, up to 32.
+    pub prefix: u8,
+    /// The neighbour that takes its packets; `None` if its machines are neighbours themselves.
+    pub router: Option<Ipv4Address>,
+}
+
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{} ", self.network, self.prefix)?;
+        match self.router {
+            Some(router) => write!(f, "via {router}"),
+            None => f.write_str("on the link"),
+        }
     }
 }

@@ -53,6 +53,13 @@ pub(crate) fn udp_datagram(frame: &[u8], own: Ipv4Cidr) -> Option<(u16, SocketAd
         .then(|| (udp.dst_port(), SocketAddrV4::new(ip.src_addr(), udp.src_port()), udp.payload()))
 }
 
+/// The data of a UDP datagram to this port, whose addresses and checksum are not verified.
+pub(crate) fn udp_data(frame: &[u8], port: u16) -> Option<&[u8]> {
+    let packet = Packet::of(frame).filter(|packet| packet.protocol == IpProtocol::Udp)?;
+    let udp = UdpPacket::new_checked(packet.payload).ok()?;
+    (udp.dst_port() == port).then(|| udp.payload())
+}
+
 pub(crate) fn icmp_message(frame: &[u8]) -> Option<&[u8]> {
     Some(Packet::of(frame).filter(|packet| packet.protocol == IpProtocol::Icmp)?.payload)
 }

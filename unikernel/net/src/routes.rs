@@ -17,7 +17,7 @@ use smoltcp::wire::{
     EthernetRepr, Ipv4Packet,
 };
 
-use crate::addresses::{Attachment, node_of_mac};
+use crate::addresses::{Attachment, Route, node_of_mac};
 use crate::links::frame;
 
 /// A node that was heard within this time is sent to only there.
@@ -60,6 +60,7 @@ pub struct Routes {
     own: (ClusterId, NodeId),
     mac: EthernetAddress,
     attachment: Option<Attachment>,
+    routes: Vec<Route>,
     pool: Pool,
     peers: LiteMap<NodeId, Peer>,
     neighbours: LiteMap<Ipv4Addr, Neighbour>,
@@ -68,13 +69,14 @@ pub struct Routes {
 impl Routes {
     /// For this node, whose NIC has this MAC address. Nothing is sent before [`Routes::attach`].
     pub fn new(own: (ClusterId, NodeId), mac: [u8; 6], pool: Pool) -> Routes {
-        let (attachment, peers, neighbours) = Default::default();
-        Routes { own, mac: EthernetAddress(mac), attachment, pool, peers, neighbours }
+        let (attachment, routes, peers, neighbours) = Default::default();
+        Routes { own, mac: EthernetAddress(mac), attachment, routes, pool, peers, neighbours }
     }
 
-    /// Sets the node's own address.
-    pub fn attach(&mut self, attachment: Option<Attachment>) {
+    /// Sets the node's own address, and its routes to other networks.
+    pub fn attach(&mut self, attachment: Option<Attachment>, routes: &[Route]) {
         self.attachment = attachment;
+        self.routes = routes.into();
         self.neighbours.clear();
     }
 
@@ -164,8 +166,8 @@ impl Routes {
         now: Instant,
         send: &mut dyn FnMut(Frame),
     ) {
-        let Some(mac) = own.next_hop(to).and_then(|hop| self.resolve(own.address, hop, now, send))
-        else {
+        let hop = own.next_hop(&self.routes, to);
+        let Some(mac) = hop.and_then(|hop| self.resolve(own.address, hop, now, send)) else {
             return;
         };
         let mut ethernet = EthernetFrame::new_unchecked(&mut frame[..]);
@@ -269,11 +271,9 @@ mod tests {
         let far = |last| Ipv4Addr::new(198, 51, 100, last);
         routes.set_known(&[(id(2), far(1)), (id(2), far(2))]);
         assert_eq!(destinations(&mut routes, 0), [0; 0], "it has no address yet");
-        routes.attach(Some(Attachment {
-            address: Ipv4Addr::new(203, 0, 113, 5),
-            prefix: 32,
-            gateway: Some(GATEWAY),
-        }));
+        let own =
+            Attachment { address: [203, 0, 113, 5].into(), prefix: 32, gateway: Some(GATEWAY) };
+        routes.attach(Some(own), &[]);
         assert_eq!(destinations(&mut routes, 0), [0; 0], "the gateway is asked for");
         assert_eq!(destinations(&mut routes, 1), [1, 2]);
         routes.note(Sender(id(2), far(3)), true, Instant::from_millis(2));
@@ -286,5 +286,10 @@ mod tests {
             "an old MAC address is still used"
         );
         assert_eq!(routes.address(id(2)), Some(far(3)));
+
+        let route = Route { network: far(2), prefix: 31, router: Some(GATEWAY) };
+        routes.attach(Some(Attachment { gateway: None, ..own }), &[route]);
+        destinations(&mut routes, 60_001);
+        assert_eq!(destinations(&mut routes, 60_002), [2, 3], "only these have a route");
     }
 }

@@ -8,6 +8,7 @@ use core::net::{Ipv4Addr, SocketAddrV4};
 use base::{Duration, Host, Instant, NodeId};
 use dns::{Query, Resolver};
 use net::addresses::Attachment;
+use net::host::Lease;
 use net::routes::Routes;
 use pool::{Frame, Pool};
 use service::{Datagram, Event, NetworkEvent, Nic};
@@ -29,6 +30,8 @@ pub(super) struct Routed {
     resolver: Resolver,
     /// The node's own address, from the settings or from DHCP.
     attachment: Option<Attachment>,
+    /// What DHCP has granted.
+    lease: Option<Lease>,
     /// The DNS servers, from the settings or from DHCP.
     resolvers: Vec<SocketAddrV4>,
     /// When to compare the addresses of the nodes with those in the configuration.
@@ -51,6 +54,7 @@ impl Routed {
             routes: Routes::new((settings.cluster, settings.id), mac, pool.clone()),
             resolver: Resolver::new(&[], entropy),
             attachment: None,
+            lease: None,
             resolvers: Vec::new(),
             review_at: now,
             complain_at: Some(now + LEASE_EXPECTED_WITHIN),
@@ -128,7 +132,8 @@ impl Node {
             let text = "no DHCP server answers; check the network, or set coterie.network";
             log::warn!(logger: self.log.at(now), target: "net", "{text}");
         }
-        if (routed.attachment, &routed.resolvers) == (attachment, &resolvers) {
+        let known = (routed.attachment, routed.lease.as_ref(), &routed.resolvers);
+        if known == (attachment, lease, &resolvers) {
             return;
         }
         match attachment {
@@ -138,7 +143,11 @@ impl Node {
                 log::warn!(logger: self.log.at(now), target: "net", "the lease of the address has ended")
             }
         }
-        routed.routes.attach(attachment);
+        if let Some(lease) = lease {
+            log_lease(lease, &self.log.at(now));
+        }
+        routed.lease = lease.cloned();
+        routed.routes.attach(attachment, lease.map_or(&[], |it| &it.routes));
         routed.resolver.set_servers(&resolvers, now);
         let address = attachment.map(|it| it.address);
         self.services.broadcast(
@@ -180,5 +189,18 @@ impl Node {
             .set_urls(urls, &mut settings.hosts.iter().chain(&member.raft.configuration().hosts));
         let seen = |id| if id == own { routes.address(id) } else { routes.heard(id) };
         self.replica.keep_hosts(&settings.hosts, &seen);
+    }
+}
+
+/// Logs what a lease has besides the address.
+fn log_lease(lease: &Lease, logger: &dyn log::Log) {
+    for route in &lease.routes {
+        log::info!(logger: logger, target: "net", "DHCP gives a route to {route}");
+    }
+    if let Some(mtu) = lease.mtu {
+        log::info!(logger: logger, target: "net", "DHCP gives the MTU {mtu}");
+    }
+    for flaw in &lease.flaws {
+        log::warn!(logger: logger, target: "net", "DHCP: {flaw}");
     }
 }

@@ -1,7 +1,7 @@
 //! A DHCP server and a router that say anything: the node only takes what it can use.
 
 use base::{ClusterId, Instant, NodeId, limits};
-use net::host::{Config, HostStack};
+use net::host::{Config, HostStack, Lease, ROUTES_MAX};
 use net::routes::Routes;
 use pool::{PAGE_BYTES, Pool};
 
@@ -31,6 +31,32 @@ fn reply(request: &[u8], kind: u8, options: &[u8]) -> Vec<u8> {
     frame(UDP, [255; 4], &[header, message].concat())
 }
 
+/// Routes of the right lengths with any content, in an option of several parts.
+fn routes_of(bytes: &[u8]) -> Vec<u8> {
+    let route = |it: &[u8; 6]| {
+        let prefix = it[0] % 33;
+        [
+            &[prefix],
+            &it[1..=prefix.div_ceil(8).into()],
+            &[10, 0, 2, it[5]].map(|byte| byte * (it[5] & 1))[..],
+        ]
+        .concat()
+    };
+    let routes = Vec::from_iter(bytes.as_chunks().0.iter().take(100).flat_map(route));
+    routes.chunks(255).flat_map(|part| [&[121, part.len() as u8], part].concat()).collect()
+}
+
+fn check(lease: &Lease) {
+    assert!(lease.mtu.is_none_or(|mtu| mtu >= limits::IPV4_MTU_MIN));
+    assert!(lease.attachment.gateway.is_none_or(base::host::is_unicast));
+    assert!(lease.routes.len() <= ROUTES_MAX);
+    for route in &lease.routes {
+        assert!(route.router.is_none_or(base::host::is_unicast));
+        assert!(route.network.to_bits().trailing_zeros() >= 32 - u32::from(route.prefix));
+        assert!(lease.attachment.next_hop(&lease.routes, route.network).is_some());
+    }
+}
+
 pub(super) fn run(bytes: &[u8]) {
     let (bytes, now) = (&bytes[..bytes.len().min(1_000)], Instant::from_millis(1));
     let pool = Pool::on_heap(BUFFERS, PAGE_BYTES);
@@ -57,12 +83,13 @@ pub(super) fn run(bytes: &[u8]) {
     let request = exchange(&reply(&discovery, OFFER, &[255])).0.expect("it accepts the offer");
     // Chance would rarely write the options that the node reads.
     let option = |byte: &u8| {
-        [3, 6, 26, 51, 121].get(usize::from(byte / 8)).copied().filter(|_| byte % 8 == 7)
+        [3, 6, 26, 51, 121, 52].get(usize::from(byte / 8)).copied().filter(|_| byte % 8 == 7)
     };
     let options = Vec::from_iter(bytes.iter().map(|byte| option(byte).unwrap_or(byte % 40)));
-    if let Some(lease) = exchange(&reply(&request, ACKNOWLEDGEMENT, &options)).1 {
-        assert!(lease.mtu.is_none_or(|mtu| mtu >= limits::IPV4_MTU_MIN));
-        assert!(lease.attachment.gateway.is_none_or(base::host::is_unicast));
+    let lease = exchange(&reply(&request, ACKNOWLEDGEMENT, &options)).1;
+    lease.iter().for_each(check);
+    for options in [routes_of(bytes), bytes.to_vec()] {
+        exchange(&reply(&request, ACKNOWLEDGEMENT, &options)).1.iter().for_each(check);
     }
     let mut too_big = [&[3, 4, 0, 0], bytes].concat();
     let checksum = ip::checksum(&too_big);

@@ -184,6 +184,7 @@ pub const AREAS: &[Area] = &[
         full("shared-ovs", 150, networks::shared_ovs).alone(),
         full("narrow-path", 90, hypervisors::paths::between_nodes),
         full("routed-clients", 120, hypervisors::paths::to_clients),
+        full("dhcp-routes", 240, hypervisors::dhcp::renewals),
     ]},
     Area { name: "security", summary: "users, TLS, keys and secrets", tests: &[
         default("private-files", 60, security::private),

@@ -1,27 +1,32 @@
 //! Gets the address of the NIC from a DHCP server, and keeps it.
 
+mod options;
+
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
 use base::host::is_unicast;
-use base::{Duration, Instant, limits};
-use smoltcp::iface::SocketHandle;
+use base::{Duration, Instant};
+use smoltcp::iface::{self, SocketHandle};
 use smoltcp::socket::dhcpv4::{Config, Event, Socket};
-use smoltcp::wire::DhcpOption;
+use smoltcp::wire::{DHCP_CLIENT_PORT, DhcpOption, Ipv4Cidr};
 
 use super::emitting::own_instant;
 use super::{ConnectionId, HostStack, smol_instant};
-use crate::addresses::Attachment;
+use crate::addresses::{Attachment, Route};
+use crate::packet;
+use options::{CLASSLESS_ROUTES, MTU, Options, ROUTERS};
+pub use options::{Flaw, ROUTES_MAX};
 
 /// Stands for the client among the timers of connections.
 pub(super) const TIMER: ConnectionId = ConnectionId(u64::MAX - 1);
 
+const MASK: u8 = 1;
+const DNS_SERVERS: u8 = 6;
 const HOST_NAME: u8 = 12;
-const MTU: u8 = 26;
-const CLASSLESS_ROUTES: u8 = 121;
-/// The mask, the router, the DNS servers, and two more.
-const REQUESTED: [u8; 5] = [1, 3, 6, MTU, CLASSLESS_ROUTES];
+/// RFC 3442 wants the routes before the routers.
+const REQUESTED: [u8; 5] = [MASK, CLASSLESS_ROUTES, ROUTERS, DNS_SERVERS, MTU];
 /// A bridge drops the first frames of a new port, and smoltcp would wait for ten seconds.
 const RETRY_AFTER: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(1);
 /// The pause if there was no buffer for a request.
@@ -32,10 +37,14 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub struct Lease {
     /// The address.
     pub attachment: Attachment,
+    /// At most [`ROUTES_MAX`] routes, apart from the one through the gateway.
+    pub routes: Vec<Route>,
     /// The DNS servers.
     pub resolvers: Vec<Ipv4Addr>,
     /// The MTU of the network, if the server says.
     pub mtu: Option<u16>,
+    /// What the server should not have said.
+    pub flaws: Vec<Flaw>,
 }
 
 pub(super) struct Client {
@@ -58,7 +67,9 @@ impl HostStack {
         socket.set_parameter_request_list(&REQUESTED);
         let name = DhcpOption { kind: HOST_NAME, data: Box::leak(name.as_bytes().into()) };
         socket.set_outgoing_options(Box::leak(Box::new([name])));
-        socket.set_receive_packet_buffer(alloc::vec![0; self.device.mtu].leak());
+        // With a buffer, smoltcp reports every renewal. This one takes nothing, because any later message
+        // would overwrite it, also one that smoltcp rejects.
+        socket.set_receive_packet_buffer(&mut []);
         let socket = self.no_sockets.add(socket);
         let mtu = self.device.mtu;
         self.dhcp = Some(Box::new(Client { socket, due: self.now, lease: None, mtu }));
@@ -77,62 +88,55 @@ impl HostStack {
         }
     }
 
-    /// Sends what is due, and applies what the server has said.
+    /// Sends what is due, and gives up a lease that has ended.
     #[cold]
     pub(super) fn run_dhcp(&mut self, now: Instant) {
-        let Some(client) = &mut self.dhcp else { return };
         self.device.give_room(1);
         self.interface.poll_egress(smol_instant(now), &mut self.device, &mut self.no_sockets);
-        let lease = match self.no_sockets.get_mut::<Socket<'_>>(client.socket).poll() {
-            Some(Event::Configured(config)) => lease_of(&config),
-            Some(Event::Deconfigured) => None,
-            None => client.lease.clone(),
-        };
-        if client.lease != lease {
-            let mtu = lease.as_ref().and_then(|it| it.mtu);
-            self.device.mtu = mtu.map_or(client.mtu, |mtu| client.mtu.min(mtu.into()));
-            client.lease = lease;
-            let attachment = client.lease.as_ref().map(|it| it.attachment);
-            self.attach(attachment, now);
-        }
+        self.follow_dhcp(&[], now);
         let due = self.interface.poll_at(smol_instant(now), &self.no_sockets).map(own_instant);
         self.schedule_dhcp(due.unwrap_or(now).max(now + PAUSE));
     }
-}
 
-fn lease_of(config: &Config<'_>) -> Option<Lease> {
-    let option = |kind| Some(config.packet.as_ref()?.options().find(|it| it.kind == kind)?.data);
-    let gateway = config.router.or_else(|| router_of(option(CLASSLESS_ROUTES)?));
-    let address = config.address.address();
-    let prefix = config.address.prefix_len();
-    let mtu = option(MTU).and_then(|it| Some(u16::from_be_bytes(it.try_into().ok()?)));
-    is_unicast(address).then(|| Lease {
-        attachment: Attachment { address, prefix, gateway: gateway.filter(|it| is_unicast(*it)) },
-        resolvers: config.dns_servers.to_vec(),
-        mtu: mtu.filter(|mtu| *mtu >= limits::IPV4_MTU_MIN),
-    })
-}
-
-/// The router of the widest classless route (RFC 3442). Private networks of providers name no other.
-fn router_of(mut routes: &[u8]) -> Option<Ipv4Addr> {
-    let mut found = Vec::new();
-    while let Some((width, rest)) = routes.split_first() {
-        let (router, rest) = rest.get(usize::from(width.div_ceil(8))..)?.split_first_chunk()?;
-        found.extend(Some((*width, Ipv4Addr::from(*router))).filter(|it| is_unicast(it.1)));
-        routes = rest;
+    /// A copy of the DHCP message in the oldest received frame, if that has one and there is a client.
+    pub(super) fn peek_dhcp(&self) -> Option<Vec<u8>> {
+        let frame = self.dhcp.as_ref().and(self.device.received.front())?;
+        packet::udp_data(frame, DHCP_CLIENT_PORT).map(Vec::from)
     }
-    found.into_iter().min().map(|(_, router)| router)
+
+    /// Applies a change of the lease. smoltcp has just processed `message`, so a new lease comes from that.
+    #[cold]
+    pub(super) fn follow_dhcp(&mut self, message: &[u8], now: Instant) {
+        let Some(client) = &mut self.dhcp else { return };
+        let lease = match self.no_sockets.get_mut::<Socket<'_>>(client.socket).poll() {
+            Some(Event::Configured(config)) => lease_of(&config, message),
+            Some(Event::Deconfigured) => None,
+            None => return,
+        };
+        if client.lease == lease {
+            return;
+        }
+        let mtu = lease.as_ref().and_then(|it| it.mtu);
+        self.device.mtu = mtu.map_or(client.mtu, |mtu| client.mtu.min(mtu.into()));
+        let attachment = lease.as_ref().map(|it| it.attachment);
+        let routes = lease.iter().flat_map(|it| &it.routes).map(smol_route).collect();
+        client.lease = lease;
+        self.attach(attachment, now);
+        self.interface.routes_mut().more = routes;
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn lease_of(config: &Config<'_>, message: &[u8]) -> Option<Lease> {
+    let (address, prefix) = (config.address.address(), config.address.prefix_len());
+    let Options { gateway, routes, mtu, flaws } = Options::read(message, address);
+    let (attachment, resolvers) =
+        (Attachment { address, prefix, gateway }, config.dns_servers.to_vec());
+    is_unicast(address).then_some(Lease { attachment, routes, resolvers, mtu, flaws })
+}
 
-    #[test]
-    fn the_widest_route_with_a_router_counts() {
-        let routes =
-            [32, 10, 0, 0, 1, 0, 0, 0, 0, 24, 10, 1, 2, 10, 0, 0, 9, 16, 10, 0, 10, 0, 0, 1];
-        assert_eq!(router_of(&routes), Some(Ipv4Addr::new(10, 0, 0, 1)));
-        assert_eq!([&routes[..9], &routes[..12], &[255], &[]].map(router_of), [None; 4]);
+fn smol_route(route: &Route) -> iface::Route {
+    iface::Route {
+        cidr: Ipv4Cidr::new(route.network, route.prefix).into(),
+        ..iface::Route::new_ipv4_gateway(route.router.unwrap_or(Ipv4Addr::UNSPECIFIED))
     }
 }

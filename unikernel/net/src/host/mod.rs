@@ -45,7 +45,7 @@ pub use connection::CONNECTION_BYTES;
 use connection::{Connection, Phase};
 pub use datagrams::Datagram;
 use datagrams::Datagrams;
-pub use dhcp::Lease;
+pub use dhcp::{Flaw, Lease, ROUTES_MAX};
 use neighbours::Neighbours;
 pub use opening::ConnectError;
 pub use tls::Need;

@@ -60,10 +60,13 @@ impl HostStack {
         {
             return self.device.received.pop_front().is_some();
         }
-        let at = smol_instant(now);
+        let (at, message) = (smol_instant(now), self.peek_dhcp());
         let result = self.interface.poll_ingress_single(at, &mut self.device, &mut self.no_sockets);
         if result == PollIngressSingleResult::None {
             return false;
+        }
+        if let Some(message) = message {
+            self.follow_dhcp(&message, now);
         }
         if segment.is_none() && self.dhcp.is_some() {
             self.schedule_dhcp(now);

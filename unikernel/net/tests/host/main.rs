@@ -3,6 +3,7 @@
 mod buffers;
 mod checksums;
 mod datagrams;
+mod dhcp;
 mod ends;
 mod half_close;
 mod listening;

@@ -2,6 +2,7 @@
 
 pub mod boot_disk;
 pub mod buttons;
+pub mod dhcp;
 mod guest;
 pub mod kvm;
 pub mod lone;

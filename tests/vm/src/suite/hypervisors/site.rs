@@ -50,7 +50,7 @@ impl Site {
         let mut command = Command::new("dnsmasq");
         let options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --no-ping --domain=test \
             --local=/test/ --dhcp-authoritative --dhcp-leasefile=leases --dhcp-hostsfile=hosts \
-            --dhcp-option=option:T1,5";
+            --dhcp-optsfile=options --dhcp-option=option:T1,5";
         command.args(options.split_whitespace()).current_dir(&folder);
         for net in 1..=SUBNETS {
             let device = format!("tuntap add net{net} mode tap; link set net{net} mtu 1400 up");
@@ -63,6 +63,7 @@ impl Site {
             .stderr(fs::File::create(folder.join("dnsmasq.log"))?);
         let hosts = BTreeMap::from_iter((1..=SUBNETS).map(|node| (node, 10)));
         fs::write(folder.join("hosts"), hosts_file(&hosts))?;
+        fs::write(folder.join("options"), "")?;
         let dnsmasq = Program(router.0.within(|| Ok(command.spawn()?))?);
         Ok(Site { guests: BTreeMap::new(), dnsmasq, hosts, router, laptop, folder })
     }
@@ -75,6 +76,16 @@ impl Site {
     pub fn renumber(&mut self, node: u16, last_byte: u8) -> Result<()> {
         self.hosts.insert(node, last_byte);
         fs::write(self.folder.join("hosts"), hosts_file(&self.hosts))?;
+        self.reload()
+    }
+
+    /// Replaces the further options of leases, which are lines as dnsmasq reads them.
+    pub fn set_options(&self, lines: &[&str]) -> Result<()> {
+        fs::write(self.folder.join("options"), lines.join("\n") + "\n")?;
+        self.reload()
+    }
+
+    fn reload(&self) -> Result<()> {
         Ok(kill(Pid::from_raw(self.dnsmasq.0.id().try_into()?), Signal::SIGHUP)?)
     }
 
