@@ -1,14 +1,16 @@
-//! What a node needs from the firmware's ACPI tables (ACPI 6.5, chapter 5): its power button, its interrupt
-//! controllers, and virtio devices without a bus.
+//! What a node needs from the firmware's ACPI tables (ACPI 6.5, chapter 5): its power button, the ways to
+//! power off and to reset, its interrupt controllers, and virtio devices without a bus.
 //!
-//! There is no interpreter for AML. Hypervisors describe these devices with constants, which a search finds.
+//! There is no interpreter for AML. Hypervisors describe all of this with constants, which a search finds.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
+mod power;
 #[cfg(test)]
 mod tests;
 
 use heapless::Vec;
+pub use power::{Address, Command};
 
 /// The memory of the BIOS, where the root pointer is if no boot loader has its address.
 const BIOS: (u64, usize) = (0xe_0000, 0x2_0000);
@@ -28,10 +30,17 @@ mod fadt {
     pub const ACPI_ENABLE: usize = 52;
     pub const PM1A_EVENTS: usize = 56;
     pub const PM1A_CONTROL: usize = 64;
+    pub const PM1B_CONTROL: usize = 68;
     pub const PM1_EVENTS_BYTES: usize = 88;
     pub const FLAGS: usize = 112;
+    pub const RESET: usize = 116;
+    pub const RESET_VALUE: usize = 128;
     pub const X_DSDT: usize = 140;
+    pub const X_PM1A_CONTROL: usize = 172;
+    pub const X_PM1B_CONTROL: usize = 184;
+    pub const SLEEP_CONTROL: usize = 244;
     pub const NO_FIXED_BUTTON: u32 = 1 << 4;
+    pub const HAS_RESET: u32 = 1 << 10;
     pub const HARDWARE_REDUCED: u32 = 1 << 20;
 }
 
@@ -42,6 +51,10 @@ pub struct Tables {
     pub button: Option<Button>,
     /// The interrupt line of the Generic Event Device, which takes its place on other machines.
     pub event_line: Option<u32>,
+    /// What powers the machine off, in this order; empty if the tables do not say.
+    pub soft_off: Vec<Command, 2>,
+    /// What resets the machine.
+    pub reset: Option<Command>,
     /// The interrupt controllers.
     pub io_apics: Vec<IoApic, 8>,
     /// The virtio-mmio devices.
@@ -92,16 +105,35 @@ impl Tables {
         let (fixed, interrupts) = (find(b"FACP").unwrap_or(&[]), find(b"APIC").unwrap_or(&[]));
         tables.io_apics = entries(interrupts).filter_map(io_apic).take(8).collect();
         let flags = u32_at(fixed, fadt::FLAGS).unwrap_or(0);
-        if flags & fadt::HARDWARE_REDUCED != 0 {
-            let wide = u64_at(fixed, fadt::X_DSDT).filter(|address| *address != 0);
-            let address = wide.or(u32_at(fixed, fadt::DSDT).map(u64::from));
-            let code = address.and_then(|address| memory.table(address, b"DSDT")).unwrap_or(&[]);
+        let is_reduced = flags & fadt::HARDWARE_REDUCED != 0;
+        let wide = u64_at(fixed, fadt::X_DSDT).filter(|address| *address != 0);
+        let address = wide.or(u32_at(fixed, fadt::DSDT).map(u64::from));
+        let code = address.and_then(|address| memory.table(address, b"DSDT")).unwrap_or(&[]);
+        let more_code = listed.iter().filter_map(|address| memory.table(*address, b"SSDT"));
+        if let Some(types) = [code].into_iter().chain(more_code).find_map(power::sleep_types) {
+            tables.soft_off = power::soft_off(fixed, is_reduced, types);
+        }
+        tables.reset = power::reset(fixed).filter(|_| flags & fadt::HAS_RESET != 0);
+        if is_reduced {
             tables.virtio = devices(code, b"LNRO0005").filter_map(device).take(32).collect();
             tables.event_line = devices(code, b"ACPI0013").find_map(line);
         } else if flags & fadt::NO_FIXED_BUTTON == 0 {
             tables.button = button(fixed, interrupts);
         }
         tables
+    }
+
+    /// Forgets the commands for registers in memory at whose address no device can be.
+    pub fn keep_registers(&mut self, may_be_device: impl Fn(u64) -> bool) {
+        let is_sound = |command: &Command| match command.address() {
+            Address::Port(_) => true,
+            Address::Memory(address) => may_be_device(address),
+        };
+        // One half of the commands would not do.
+        if !self.soft_off.iter().all(is_sound) {
+            self.soft_off.clear();
+        }
+        self.reset = self.reset.filter(is_sound);
     }
 }
 
@@ -194,7 +226,8 @@ fn devices<'a>(code: &'a [u8], id: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
 }
 
 fn after<'a>(bytes: &'a [u8], marker: &[u8]) -> Option<&'a [u8]> {
-    let position = bytes.windows(marker.len()).position(|it| it == marker)?;
+    // Comparing the first byte saves a call for nearly each position, while the machine boots.
+    let position = bytes.windows(marker.len()).position(|it| it[0] == marker[0] && it == marker)?;
     Some(&bytes[position + marker.len()..])
 }
 

@@ -26,7 +26,7 @@ fn machine(tables: &[(&[u8; 4], Vec<u8>)]) -> Vec<u8> {
 }
 
 fn fixed(fields: &[(usize, u32)]) -> (&'static [u8; 4], Vec<u8>) {
-    let mut table = vec![0; 116];
+    let mut table = vec![0; 276];
     for (offset, value) in fields {
         table[*offset..][..4].copy_from_slice(&value.to_le_bytes());
     }
@@ -82,4 +82,91 @@ fn devices_are_found_in_the_code_up_to_their_limit() {
         assert!(tables.virtio.into_iter().eq((0..count.min(32).into()).map(device)));
         assert_eq!((tables.event_line, tables.button), (Some(9), None));
     }
+}
+
+/// `Name (_S5, Package () { 5, 6, 0, 0 })`
+const S5: &[u8] = b"\x08_S5_\x12\x08\x04\x0a\x05\x0a\x06\0\0";
+
+/// The tables of a machine with these fields, and this code in its DSDT.
+fn with_code(fields: &[(usize, u32)], code: &[u8]) -> Tables {
+    let fields = [fields, &[(fadt::DSDT, 0x2000)]].concat();
+    read(&machine(&[fixed(&fields), (b"DSDT", code.into())]), None)
+}
+
+/// The fields of a generic address.
+fn generic(offset: usize, space: u32, address: u32) -> [(usize, u32); 2] {
+    [(offset, space), (offset + 4, address)]
+}
+
+#[test]
+fn a_pc_powers_off_by_its_control_registers() {
+    use fadt::*;
+    let pm1 = |port, bits| Command::Pm1(Address::Port(port), bits);
+    let narrow = [(PM1A_CONTROL, 0x4004), (PM1B_CONTROL, 0x4104)];
+    assert_eq!(with_code(&narrow, S5).soft_off, [pm1(0x4004, 0x3400), pm1(0x4104, 0x3800)]);
+    assert_eq!(with_code(&narrow[1..], S5).soft_off, []);
+    assert_eq!(with_code(&[(PM1A_CONTROL, 0x1_0604)], S5).soft_off, []);
+    let wide = [
+        (1, 0x1804, pm1(0x1804, 0x3400)),
+        (0, 0xfe00_0004, Command::Pm1(Address::Memory(0xfe00_0004), 0x3400)),
+        // The narrow field counts if the wide one is of no use.
+        (0, 0xfe00_0005, pm1(0x4004, 0x3400)),
+        (1, 0x1_0000, pm1(0x4004, 0x3400)),
+        (1, 0, pm1(0x4004, 0x3400)),
+        (2, 0x1804, pm1(0x4004, 0x3400)),
+    ];
+    for (space, address, command) in wide {
+        let fields = [&narrow[..1], &generic(X_PM1A_CONTROL, space, address)].concat();
+        assert_eq!(with_code(&fields, S5).soft_off, [command], "{space} {address:#x}");
+    }
+}
+
+#[test]
+fn reduced_hardware_has_registers_for_sleep_and_reset() {
+    use fadt::*;
+    let (sleep, reset) = (generic(SLEEP_CONTROL, 0, 0xfea0_0200), generic(RESET, 1, 0x600));
+    let with_flags = |flags| {
+        let more = [(FLAGS, flags), (RESET_VALUE, 0x42), (PM1A_CONTROL, 0x604)];
+        with_code(&[&sleep[..], &reset, &more].concat(), S5)
+    };
+    assert_eq!(with_flags(HARDWARE_REDUCED).reset, None);
+    let mut tables = with_flags(HARDWARE_REDUCED | HAS_RESET);
+    tables.keep_registers(|address| address == 0xfea0_0200);
+    assert_eq!(tables.soft_off, [Command::Byte(Address::Memory(0xfea0_0200), 0x34)]);
+    tables.keep_registers(|_| false);
+    assert_eq!(tables.soft_off, []);
+    assert_eq!(tables.reset, Some(Command::Byte(Address::Port(0x600), 0x42)));
+    assert_eq!(with_code(&[(FLAGS, HARDWARE_REDUCED)], S5).soft_off, [], "as on Firecracker");
+}
+
+#[test]
+fn the_sleep_types_are_constants_in_a_package() {
+    let cases: [(&[u8], _); 11] = [
+        (b"\x08_S5_\x12\x06\x04\0\0\0\0", Some([0, 0])),
+        (b"\x08\\_S5_\x12\x04\x01\x0a\x05", Some([5, 0])),
+        (b"\x08_S5_\x12\x05\x01\x0b\x05\x07", Some([5, 7])),
+        (b"\x08_S5_\x12\x49\0\x02\x01\x0c\x07\0\0\0", Some([1, 7])),
+        (b"\x08_S5_\x12\x0c\x02\x0e\x02\0\0\0\0\0\0\0\x01", Some([2, 1])),
+        (b"\x0d_S5_\x12\x04\x02\0\0\x08_S5_\x0a\x08_S5_\x12\x04\x02\x01\x01", Some([1, 1])),
+        (b"\x08_S5_\x12\x05\x02\x0a\x08\0", None),
+        (b"\x08_S5_\x12\x07\x02TYPE\0", None),
+        (b"\x08_S5_\x12\x02\0\0\0", None),
+        (b"\x08_S4_\x12\x04\x02\0\0", None),
+        (b"_S5_\x12\x04\x02\0\0", None),
+    ];
+    for (code, types) in cases {
+        assert_eq!(power::sleep_types(code), types, "{code:?}");
+    }
+    assert!((0..S5.len() - 2).all(|cut| power::sleep_types(&S5[..cut]).is_none()));
+}
+
+#[test]
+fn the_sleep_types_may_be_in_a_secondary_table() {
+    let fields = [(fadt::DSDT, 0x2000), (fadt::PM1A_CONTROL, 0xb004)];
+    let tables = [fixed(&fields), (b"DSDT", vec![]), (b"SSDT", vec![1]), (b"SSDT", S5.into())];
+    assert_eq!(
+        read(&machine(&tables), None).soft_off,
+        [Command::Pm1(Address::Port(0xb004), 0x3400)]
+    );
+    assert_eq!(read(&machine(&tables[..3]), None).soft_off, []);
 }

@@ -2,6 +2,7 @@
 
 use core::fmt::Write;
 
+use acpi::{Address, Command};
 use base::Duration;
 use x86_64::VirtAddr;
 use x86_64::instructions::port::Port;
@@ -11,6 +12,7 @@ use x86_64::structures::DescriptorTablePointer;
 use crate::buttons::{Button, Buttons};
 use crate::clock::Clock;
 use crate::idle::Idle;
+use crate::paging::map_registers;
 use crate::screen::{Everywhere, Screen};
 use crate::serial::Serial;
 use crate::{boot, firmware};
@@ -47,17 +49,14 @@ const LINGER_SECONDS: u64 = 10;
 
 /// The port of QEMU's `isa-debug-exit`.
 const DEBUG_EXIT: u16 = 0xf4;
-/// PM1a control register of QEMU's q35 and pc machines; bit 13 enters the sleep state in bits 10 to 12 (0:
-/// S5).
-const ACPI_PM1A: [u16; 2] = [0x604, 0xb004];
-const ACPI_SLEEP: u16 = 1 << 13;
-/// Sleep and reset registers of QEMU's microvm (ACPI 6.4, section 4.8.3.7, hardware-reduced).
-const ACPI_REDUCED_SLEEP: usize = 0xfea0_0200;
-const ACPI_REDUCED_RESET: usize = 0xfea0_0202;
-const ACPI_REDUCED_SLEEP_S5: u8 = 0x34;
-const ACPI_REDUCED_RESET_VALUE: u8 = 0x42;
-/// Cloud Hypervisor has the sleep register at this port.
-const ACPI_REDUCED_SLEEP_PORT: u16 = 0x600;
+/// For a machine whose tables are missing or do not say how to power off: the registers of QEMU's q35 and pc,
+/// of Cloud Hypervisor, and of QEMU's microvm. On q35 the third command only clears status bits.
+const USUAL_SOFT_OFF: [Command; 4] = [
+    Command::Pm1(Address::Port(0x604), 0x2000),
+    Command::Pm1(Address::Port(0xb004), 0x2000),
+    Command::Byte(Address::Port(0x600), 0x34),
+    Command::Byte(Address::Memory(0xfea0_0200), 0x34),
+];
 /// The reset control register of all chipsets with PCI; 6 is a full reset.
 const RESET_CONTROL: u16 = 0xcf9;
 /// The keyboard controller's command port; 0xfe pulses the processor's reset line.
@@ -116,14 +115,11 @@ fn coterie_panicked(panic: &core::panic::PanicInfo<'_>) {
     }
 }
 
-/// Powers off by ACPI. Returns if the machine has none of the known registers.
+/// Powers off by ACPI. Returns if the machine cannot do that.
 fn enter_soft_off() {
-    // SAFETY: the writes end the machine or do nothing. On q35 the last one clears status bits.
-    unsafe {
-        ACPI_PM1A.into_iter().for_each(|port| Port::<u16>::new(port).write(ACPI_SLEEP));
-        Port::<u8>::new(ACPI_REDUCED_SLEEP_PORT).write(ACPI_REDUCED_SLEEP_S5);
-    }
-    write_register(ACPI_REDUCED_SLEEP, ACPI_REDUCED_SLEEP_S5);
+    let named = &boot::tables().soft_off[..];
+    let commands = if named.is_empty() { &USUAL_SOFT_OFF } else { named };
+    commands.iter().copied().for_each(execute);
     // The machine may need a moment, during which the next request would take precedence.
     let clock = Clock::new();
     let give_up = clock.now() + Duration::from_secs(1);
@@ -140,7 +136,7 @@ pub fn reset() -> ! {
         Port::<u8>::new(RESET_CONTROL).write(6);
         Port::<u8>::new(KEYBOARD_CONTROLLER).write(0xfe);
     }
-    write_register(ACPI_REDUCED_RESET, ACPI_REDUCED_RESET_VALUE);
+    boot::tables().reset.into_iter().for_each(execute);
     // A microvm without ACPI has none of these, but a triple fault resets every machine.
     // SAFETY: with an empty table, the next exception ends in a reset, and no code runs after it.
     unsafe { lidt(&DescriptorTablePointer { limit: 0, base: VirtAddr::zero() }) };
@@ -148,9 +144,28 @@ pub fn reset() -> ! {
     halt_for_ever()
 }
 
-fn write_register(address: usize, value: u8) {
-    // SAFETY: the address is above RAM and mapped; it is the register or nothing at all.
-    unsafe { core::ptr::with_exposed_provenance_mut::<u8>(address).write_volatile(value) };
+/// Writes to a register that ends or resets the machine.
+fn execute(command: Command) {
+    let merge = |old: u16, bits| old & !Command::PM1_SLEEP_BITS | bits;
+    // SAFETY: an address in memory is mapped, aligned and not in RAM. So whatever the tables have named, only
+    // a device can be disturbed, and the node needs none any more.
+    unsafe {
+        match command {
+            Command::Byte(Address::Port(port), value) => Port::new(port).write(value),
+            Command::Pm1(Address::Port(port), bits) => {
+                let mut port = Port::new(port);
+                let old = port.read();
+                port.write(merge(old, bits));
+            }
+            Command::Byte(Address::Memory(address), value) => {
+                map_registers(address, 1).inspect(|it| it.write_volatile(value));
+            }
+            Command::Pm1(Address::Memory(address), bits) => {
+                let register = map_registers(address, 2).map(|it| it.cast::<u16>());
+                register.inspect(|it| it.write_volatile(merge(it.read_volatile(), bits)));
+            }
+        }
+    }
 }
 
 fn halt_for_ever() -> ! {

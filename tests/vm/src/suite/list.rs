@@ -238,6 +238,7 @@ pub const AREAS: &[Area] = &[
         full("processors", 120, hypervisors::machines::processors),
         default("several-disks", 60, hypervisors::machines::disks),
         full("buttons", 90, hypervisors::buttons::of_boards),
+        full("power-off", 60, hypervisors::buttons::by_tables),
         default("power-button", 60, hypervisors::buttons::of_leader),
         default("boot-disk", 90, hypervisors::boot_disk::grows),
         full("boot-firmwares", 180, hypervisors::boot_disk::firmwares),

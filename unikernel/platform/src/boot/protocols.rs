@@ -242,7 +242,7 @@ impl Description {
 
     /// What the firmware's tables say.
     pub fn tables(&self) -> acpi::Tables {
-        acpi::Tables::read(Some(self.acpi_root), |address, bytes| {
+        let mut tables = acpi::Tables::read(Some(self.acpi_root), |address, bytes| {
             let is_within =
                 |range: Range<u64>| range.contains(&address) && bytes as u64 <= range.end - address;
             let is_mapped = is_within(1..UNMAPPED.start) || is_within(UNMAPPED.end..MAPPED_BYTES);
@@ -250,7 +250,11 @@ impl Description {
             is_mapped.then(|| unsafe {
                 core::slice::from_raw_parts(with_exposed_provenance(address as usize), bytes)
             })
-        })
+        });
+        // Writing to RAM might fault, or change the code that is about to stop the machine.
+        let is_ram = |address| address < 1 << 20 || self.memory().any(|it| it.contains(address));
+        tables.keep_registers(|address| !is_ram(address));
+        tables
     }
 
     /// All ranges of RAM, in the hypervisor's order.

@@ -38,6 +38,23 @@ pub fn of_boards(world: &mut World) -> Result<()> {
     Ok(())
 }
 
+/// A node powers off by the register that the tables name. At the usual ports of other machines there are
+/// traps, which end QEMU with another status.
+pub fn by_tables(world: &mut World) -> Result<()> {
+    let cluster = world.cluster()?;
+    Lone::prepare(&cluster)?;
+    let boards: [(_, &[u16]); 3] =
+        [("q35", &[0xb004]), ("pc", &[0xb004]), ("microvm", &[0x600, 0x604, 0xb004])];
+    for (count, (board, ports)) in (1..).zip(boards) {
+        let trap = |port| format!("-device isa-debug-exit,iobase={port},iosize=2 ");
+        let options = &String::from_iter(ports.iter().map(trap));
+        let machine = Lone::start(&cluster, Model { board, options, ..Q35 })?;
+        machine.expect_start(count)?;
+        machine.expect_power_off(0)?;
+    }
+    Ok(())
+}
+
 /// A leader under load hands over before it powers off, and no write fails.
 pub fn of_leader(world: &mut World) -> Result<()> {
     let cluster = world.boot(&[])?;
