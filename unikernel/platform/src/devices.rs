@@ -1,11 +1,12 @@
 //! Device discovery: maps the registers, and routes the interrupts.
 
+use alloc::vec::Vec;
 use core::fmt::{self, Write};
 
 use pool::Region;
 use virtio::transport::{
-    DeviceType, InterruptMessage, InterruptSource, MMIO_BYTES, MmioTransport, Pci, PciDevice,
-    open_mmio,
+    DeviceType, InterruptMessage, InterruptSource, MMIO_BYTES, MmioError, MmioTransport, Pci,
+    PciDevice, PciDeviceError, Place, Unsupported, mmio_type, open_mmio,
 };
 
 use crate::interrupts::Interrupts;
@@ -33,7 +34,8 @@ impl fmt::Display for DiscoveryError {
     }
 }
 
-/// Prepares the virtio devices on the PCI bus, and passes them to `take`, one by one.
+/// Prepares the virtio devices on the PCI bus, and passes them to `take`, one by one. Returns the disk
+/// controllers and NICs that there is no driver for.
 ///
 /// # Errors
 /// If a device cannot be used, or `take` fails.
@@ -41,9 +43,10 @@ pub fn on_pci<E: From<DiscoveryError>>(
     ports: pci::ConfigurationPorts,
     interrupts: &mut Interrupts,
     mut take: impl FnMut(DeviceType, PciDevice) -> Result<(), E>,
-) -> Result<(), E> {
+) -> Result<Vec<Unsupported>, E> {
     let bus = Pci::new(ports);
-    for found in bus.discover() {
+    let (all, mut unsupported) = bus.discover();
+    for found in all {
         // SAFETY: the mappings are permanent, and the kernel has no drivers for these devices.
         let mut device = match unsafe { bus.open(found, map_registers) } {
             Ok(device) => device,
@@ -52,6 +55,10 @@ pub fn on_pci<E: From<DiscoveryError>>(
                 let index = found.device_function;
                 let _ =
                     writeln!(Serial::new(), "coterie: the device at {index} is ignored: {error}");
+                if error == PciDeviceError::Legacy {
+                    unsupported
+                        .splice(..0, Unsupported::legacy(found.device_type, Place::Pci(index)));
+                }
                 continue;
             }
         };
@@ -65,7 +72,7 @@ pub fn on_pci<E: From<DiscoveryError>>(
         }
         take(found.device_type, device)?;
     }
-    Ok(())
+    Ok(unsupported)
 }
 
 fn interrupts_us(kind: DeviceType) -> bool {
@@ -109,7 +116,7 @@ pub fn send_pair_to(nic: &mut PciDevice, pair: u16, message: crate::interrupts::
 }
 
 /// Prepares the devices described on the command line, or else in the ACPI tables, and passes them to
-/// `take`, one by one.
+/// `take`, one by one. Returns the disks and NICs that are too old.
 ///
 /// # Errors
 /// If `take` fails.
@@ -117,18 +124,29 @@ pub fn on_board<E>(
     command_line: &str,
     interrupts: &mut Interrupts,
     mut take: impl FnMut(DeviceType, MmioTransport<'static>) -> Result<(), E>,
-) -> Result<(), E> {
+) -> Result<Vec<Unsupported>, E> {
+    let mut unsupported = Vec::new();
     let named = command_line.split_ascii_whitespace().filter_map(mmio::parse);
     let is_any_named = named.clone().next().is_some();
     for index in named.chain(boot::tables().virtio.iter().copied().filter(|_| !is_any_named)) {
         let Some(base) = map_registers(index.base, MMIO_BYTES) else { continue };
         // SAFETY: the machine says that a device's registers are there, and they are mapped.
-        let Ok((kind, transport)) = (unsafe { open_mmio(base) }) else { continue };
-        if !interrupts_us(kind) || interrupts.line(index.line).is_some() {
-            take(kind, transport)?;
+        match unsafe { open_mmio(base) } {
+            Ok((kind, transport))
+                if !interrupts_us(kind) || interrupts.line(index.line).is_some() =>
+            {
+                take(kind, transport)?;
+            }
+            Err(MmioError::UnsupportedVersion(1)) => {
+                // SAFETY: as above.
+                let kind = unsafe { mmio_type(base) };
+                unsupported
+                    .extend(kind.and_then(|it| Unsupported::legacy(it, Place::Memory(index.base))));
+            }
+            Ok(_) | Err(_) => {}
         }
     }
-    Ok(())
+    Ok(unsupported)
 }
 
 /// Takes whole pages from the start of the memory that devices can access; `None` if there is not enough.

@@ -40,3 +40,14 @@ pub unsafe fn open_mmio(
         MmioVersion::Legacy => Err(MmioError::UnsupportedVersion(MmioVersion::Legacy.into())),
     }
 }
+
+/// The type of the device whose registers are at `base`, whatever its version is; `None` if it is unknown.
+///
+/// # Safety
+/// [`MMIO_BYTES`] at `base` are mapped registers.
+pub unsafe fn mmio_type(base: NonNull<u8>) -> Option<DeviceType> {
+    const DEVICE_ID: usize = 2;
+    let words = Some(base.cast::<u32>()).filter(|words| words.is_aligned())?;
+    // SAFETY: the caller's promise, and the alignment was checked.
+    unsafe { words.add(DEVICE_ID).read_volatile() }.try_into().ok()
+}

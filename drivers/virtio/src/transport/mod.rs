@@ -15,13 +15,15 @@ mod doorbell;
 mod mmio;
 mod pci;
 mod registers;
+mod unsupported;
 
 pub use doorbell::{Doorbell, Doorbells};
-pub use mmio::{MMIO_BYTES, open_mmio};
+pub use mmio::{MMIO_BYTES, mmio_type, open_mmio};
 pub use pci::{
     Found, InterruptError, InterruptMessage, InterruptSource, Pci, PciDevice, PciDeviceError,
     PciDoorbell,
 };
+pub use unsupported::{Advice, Place, Purpose, Unsupported};
 pub use virtio_drivers::transport::DeviceType;
 pub use virtio_drivers::transport::mmio::{MmioError, MmioTransport};
 pub use virtio_drivers::transport::pci::bus::{ConfigurationAccess, DeviceFunction};

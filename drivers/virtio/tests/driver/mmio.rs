@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ptr::NonNull;
 
-use virtio::transport::{DeviceType, MMIO_BYTES, MmioError, Transport, open_mmio};
+use virtio::transport::{DeviceType, MMIO_BYTES, MmioError, Transport, mmio_type, open_mmio};
 use virtio_drivers::transport::Transport as _;
 
 const MAGIC: u32 = 0x7472_6976;
@@ -49,4 +49,11 @@ fn what_is_not_there_or_too_old_is_refused() {
     assert_eq!(refusal(MAGIC, 1, 2), MmioError::UnsupportedVersion(1));
     assert_eq!(refusal(MAGIC, 3, 2), MmioError::UnsupportedVersion(3));
     assert!(matches!(refusal(MAGIC, 2, 0), MmioError::InvalidDeviceID(_)), "an empty place");
+}
+
+#[test]
+fn a_legacy_device_tells_its_type() {
+    // SAFETY: the registers outlive the call.
+    let kind = |device| unsafe { mmio_type(pointer(&registers(MAGIC, 1, device))) };
+    assert_eq!([2, 0, u32::MAX].map(kind), [Some(DeviceType::Block), None, None]);
 }

@@ -15,12 +15,10 @@ const KEYS_FILE: &str = "opt/coterie/keys";
 /// The firmware configuration file with the key of the node's links.
 const LINK_KEY_FILE: &str = "opt/coterie/link-key";
 
-const NO_SETTINGS: &str = "there are no settings: attach a NoCloud volume or a config drive with user data \
-    as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
-
-/// The settings: the command line wins over user data. Stops the machine if they are wrong.
+/// The settings: the command line wins over user data. `None` if the machine has booted from a disk, and has
+/// none at all. Stops the machine if they are wrong.
 #[optimize(size)]
-pub fn settings(user_data: &[UserData]) -> Settings {
+pub fn settings(user_data: &[UserData]) -> Option<Settings> {
     let line =
         boot::command_line().unwrap_or_else(|| refuse(Exit::Settings, &SettingsError::Unreadable));
     let mut layers: Vec<&str> = user_data.iter().map(|it| it.settings.as_str()).collect();
@@ -28,10 +26,10 @@ pub fn settings(user_data: &[UserData]) -> Settings {
     if !layers.is_empty() {
         layers.insert(0, UserData::DEFAULTS);
     } else if bootdisk::Start::of(line).is_some() && !line.contains("coterie.id=") {
-        refuse(Exit::Settings, &NO_SETTINGS);
+        return None;
     }
     layers.push(line);
-    Settings::parse_layers(&layers).unwrap_or_else(|error| refuse(Exit::Settings, &error))
+    Some(Settings::parse_layers(&layers).unwrap_or_else(|error| refuse(Exit::Settings, &error)))
 }
 
 /// The node's keys, if it has and uses some.

@@ -5,11 +5,12 @@ use core::fmt;
 use node::Settings;
 use platform::devices::DiscoveryError;
 use virtio::InitError;
+use virtio::transport::Purpose;
 
 /// Why the devices cannot be used.
 pub enum DeviceError {
     /// A required device is missing.
-    Missing(&'static str),
+    Missing(Purpose, &'static str),
     /// There are two devices of a kind.
     Twice(&'static str),
     /// Two disks have data of this node.
@@ -26,6 +27,18 @@ pub enum DeviceError {
     Unready(DiscoveryError),
 }
 
+impl DeviceError {
+    /// The kind of device that the machine may have in a model without a driver, if that explains the error.
+    pub fn lack(&self) -> Option<Purpose> {
+        match self {
+            DeviceError::Missing(purpose, _) => Some(*purpose),
+            // The only disk in sight may be the one with the user data.
+            DeviceError::Unusable(_, InitError::ReadOnly) => Some(Purpose::Disks),
+            _ => None,
+        }
+    }
+}
+
 impl From<DiscoveryError> for DeviceError {
     fn from(error: DiscoveryError) -> DeviceError {
         DeviceError::Unready(error)
@@ -35,7 +48,7 @@ impl From<DiscoveryError> for DeviceError {
 impl fmt::Display for DeviceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DeviceError::Missing(device) => write!(f, "there is no {device}"),
+            DeviceError::Missing(_, device) => write!(f, "there is no {device}"),
             DeviceError::Unready(error) => write!(f, "{error}"),
             DeviceError::Twice(device) => write!(f, "there are two: {device}"),
             DeviceError::Unreadable => f.write_str("the disk reported an I/O error"),

@@ -12,7 +12,7 @@ use platform::entropy::Seed;
 use pool::{Pool, Region};
 use virtio::blk::BlkConfig;
 use virtio::net::NetConfig;
-use virtio::transport::{DeviceType, Transport};
+use virtio::transport::{DeviceType, Purpose, Transport};
 use virtio::{InitError, VirtioBlk, VirtioNet, rng};
 
 use crate::device_error::DeviceError;
@@ -142,7 +142,7 @@ pub fn start_nics<T: Transport>(
     }
     let missing =
         if is_routed { "NIC of the type virtio-net" } else { "NIC of the cluster (02:77:00:…)" };
-    Ok((cluster.ok_or(DeviceError::Missing(missing))?, outside))
+    Ok((cluster.ok_or(DeviceError::Missing(Purpose::Network, missing))?, outside))
 }
 
 /// The byte of the MAC address that identifies the NIC's network, read from the configuration space.

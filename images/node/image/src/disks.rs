@@ -9,7 +9,7 @@ use platform::power::Exit;
 use pool::{Pool, Region};
 use store::{Claim, Partition, Table};
 use virtio::blk::{Unit, WithoutFlush};
-use virtio::transport::Transport;
+use virtio::transport::{Purpose, Transport};
 use virtio::{InitError, VirtioBlk};
 
 use crate::device_error::DeviceError;
@@ -168,6 +168,19 @@ impl<T: Transport> Survey<T> {
         if disk.has_failed { Err(DeviceError::Unreadable) } else { Ok(candidate) }
     }
 
+    /// Checks that one of the disks is bootable.
+    ///
+    /// # Errors
+    /// If none is, with what is wrong with the first disk that could not be examined.
+    pub fn expect_bootable(self) -> Result<(), DeviceError> {
+        if self.disks.iter().flatten().any(|disk| disk.layout.is_some()) {
+            return Ok(());
+        }
+        let missing = "bootable disk on virtio-blk or virtio-scsi";
+        let problem = self.disks.into_iter().find_map(Result::err);
+        Err(problem.unwrap_or(DeviceError::Missing(Purpose::Disks, missing)))
+    }
+
     /// The disk with the strongest [`Claim`]. Of several, it is a bootable one, or else the first.
     ///
     /// # Errors
@@ -206,9 +219,10 @@ impl<T: Transport> Survey<T> {
         let is_safe = |claim| claim == Claim::Own || problem.as_ref().is_none_or(is_harmless);
         let Some(((claim, _), number, chosen)) = best.filter(|((claim, _), ..)| is_safe(*claim))
         else {
-            return Err(
-                problem.unwrap_or(DeviceError::Missing("disk on virtio-blk or virtio-scsi"))
-            );
+            return Err(problem.unwrap_or(DeviceError::Missing(
+                Purpose::Disks,
+                "disk on virtio-blk or virtio-scsi",
+            )));
         };
         if count > 1 {
             note(&format_args!("using disk {number} of {count}"));

@@ -32,7 +32,7 @@ use platform::screen::Everywhere;
 use platform::{backtrace, boot, entropy, memory, watchdog};
 use pool::{PAGE_BYTES, Pool, Region};
 use virtio::InitError;
-use virtio::transport::Transport;
+use virtio::transport::{Advice, Purpose, Transport, Unsupported};
 
 use device_error::DeviceError;
 use devices::{Devices, Finder};
@@ -51,6 +51,9 @@ const SMALL_HEAP_BYTES: usize = 48 << 20;
 
 const NO_ENTROPY: &str = "there is no source of random numbers: add a virtio-rng device, or choose a type \
                           of processor with RDRAND";
+
+const NO_SETTINGS: &str = "there are no settings: attach a NoCloud volume or a config drive with user data \
+    as a virtio or SCSI device, or make the disk with 'coterie disk-image --user-data'";
 
 const INSTRUMENTS: Instruments = Instruments {
     clock: || Clock::new().now(),
@@ -85,25 +88,29 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
             let mut finder = Finder::new(&mut arena);
             let result =
                 platform::devices::on_pci(ports, &mut interrupts, |kind, it| finder.take(kind, it));
-            let Finder { nics, disks, seed, .. } = or_refuse(result.map(|()| finder));
-            start((nics, disks, seed), arena, &interrupts, loaded)
+            let Finder { nics, disks, seed, .. } = finder;
+            start((nics, disks, seed, or_refuse(result, &[])), arena, &interrupts, loaded)
         }
         None => {
             let mut finder = Finder::new(&mut arena);
             let result = platform::devices::on_board(line, &mut interrupts, |kind, it| {
                 finder.take(kind, it)
             });
-            let Finder { nics, disks, seed, .. } = or_refuse(result.map(|()| finder));
-            start((nics, disks, seed), arena, &interrupts, loaded)
+            let Finder { nics, disks, seed, .. } = finder;
+            start((nics, disks, seed, or_refuse(result, &[])), arena, &interrupts, loaded)
         }
     }
 }
 
-/// The NICs, the disks and the random bits of a machine.
-type Found<T> = (Vec<T>, Vec<Result<Controller<T>, InitError>>, Option<Seed>);
+/// The NICs, the disks and the random bits of a machine, and its devices without a driver.
+type Found<T> = (Vec<T>, Vec<Result<Controller<T>, InitError>>, Option<Seed>, Vec<Unsupported>);
 
-fn or_refuse<V>(result: Result<V, DeviceError>) -> V {
-    result.unwrap_or_else(|error| refuse(Exit::Device, &error))
+/// Stops the machine if there is an error. The message names the devices that may have caused it.
+fn or_refuse<V>(result: Result<V, DeviceError>, unsupported: &[Unsupported]) -> V {
+    result.unwrap_or_else(|error| match error.lack() {
+        Some(lack) => refuse(Exit::Device, &format_args!("{error}{}", Advice(lack, unsupported))),
+        None => refuse(Exit::Device, &error),
+    })
 }
 
 /// Takes buffers that devices can access.
@@ -117,7 +124,7 @@ fn pool(arena: &mut Option<Region>, buffers: usize, buffer_bytes: usize) -> Pool
 /// Reads the settings, and starts the devices for them.
 #[optimize(size)]
 fn equip<T: Transport>(
-    (nics, disks, seed): Found<T>,
+    (nics, disks, seed, unsupported): Found<T>,
     mut arena: Option<Region>,
     interrupts: &Interrupts,
     loaded: Option<bootdisk::Start>,
@@ -130,7 +137,12 @@ fn equip<T: Transport>(
     );
     let mut survey =
         Survey::of(disks, &blocks, &mut |bytes| platform::devices::cut(&mut arena, bytes));
-    let mut settings = configuration::settings(&survey.user_data);
+    let Some(mut settings) = configuration::settings(&survey.user_data) else {
+        // They may well be on a disk that is out of sight.
+        or_refuse(survey.expect_bootable(), &unsupported);
+        let advice = Advice(Purpose::Disks, &unsupported);
+        refuse(Exit::Settings, &format_args!("{NO_SETTINGS}{advice}"))
+    };
     let link_key = configuration::link_key(&settings, &mut survey.user_data);
     let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
     // 512 packet buffers of one page each, and more for longer rings.
@@ -138,8 +150,9 @@ fn equip<T: Transport>(
     let volumes = Hardware::volume_buffers(identity.is_some());
     let volumes: Vec<_> =
         volumes.map(|it| (it.kind, pool(&mut arena, it.buffers, it.buffer_bytes))).collect();
-    let (cluster, outside) = or_refuse(devices::start_nics(nics, &settings, &packets, &mut arena));
-    let mut disk = or_refuse(survey.choose(&settings));
+    let nics = devices::start_nics(nics, &settings, &packets, &mut arena);
+    let (cluster, outside) = or_refuse(nics, &unsupported);
+    let mut disk = or_refuse(survey.choose(&settings), &unsupported);
     memory::give_rest_to_heap(arena);
     let bits = entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
     let mut random = Random::new(core::array::from_fn(|at| bits[at / 8].to_le_bytes()[at % 8]));

@@ -65,14 +65,14 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
             if found.is_ok() && settings.offloading == Offloading::None {
                 workers::start_several(&mut first, settings.ring_size, &mut arena);
             }
-            start(found, first, settings, &mut arena, clock)
+            start(found.map(drop), first, settings, &mut arena, clock)
         }
         None => {
             let mut first = None;
             let found = devices::on_board(line, &mut interrupts, |kind, device| {
                 keep_nic(kind, device, &mut first)
             });
-            start(found, first, settings, &mut arena, clock)
+            start(found.map(drop), first, settings, &mut arena, clock)
         }
     }
 }

@@ -244,6 +244,7 @@ pub const AREAS: &[Area] = &[
         full("boot-firmwares", 180, hypervisors::boot_disk::firmwares),
         full("boot-seeds", 120, hypervisors::boot_disk::seeds),
         full("boot-screen", 120, hypervisors::boot_disk::screen),
+        full("foreign-devices", 120, hypervisors::boot_disk::foreign_devices),
         full("boot-trial", 120, hypervisors::boot_disk::trial).uses(&[OPENAPI]),
         full("platforms", 180, hypervisors::boot_disk::platforms),
         full("kvm-q35", 600, hypervisors::kvm::q35).uses(&[HOSTS, NESTED_KVM]),

@@ -17,11 +17,14 @@ use virtio_drivers::transport::pci::bus::{
 };
 use virtio_drivers::transport::pci::virtio_device_type;
 
-use super::DeviceType;
 use super::registers::Registers;
+use super::{DeviceType, Unsupported};
 use capability::Window;
 pub use device::{PciDevice, PciDoorbell};
 pub use msix::{InterruptError, InterruptMessage, InterruptSource};
+
+/// Devices with a lower ID have the interface from before version 1.0, and perhaps the modern one as well.
+const MODERN_ID_MIN: u32 = 0x1040;
 
 /// A virtio device on a PCI bus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +45,9 @@ pub enum PciDeviceError {
     /// reach.
     #[error("invalid PCI base address register {0}")]
     BaseAddress(u8),
+    /// The device only has the interface from before version 1.0.
+    #[error("it does not support virtio 1.0")]
+    Legacy,
 }
 
 /// The PCI buses of a machine.
@@ -56,10 +62,11 @@ impl<C: ConfigurationAccess> Pci<C> {
         Pci { access: RefCell::new(access) }
     }
 
-    /// Finds all virtio devices, on the first bus and behind all bridges configured by the firmware.
-    pub fn discover(&self) -> Vec<Found> {
+    /// Finds all virtio devices, on the first bus and behind all bridges configured by the firmware. Also
+    /// returns the other disk controllers and NICs.
+    pub fn discover(&self) -> (Vec<Found>, Vec<Unsupported>) {
         let root = self.root();
-        let mut found = Vec::new();
+        let (mut found, mut others) = (Vec::new(), Vec::new());
         let mut seen = [false; 256];
         let mut buses = alloc::vec![0_u8];
         while let Some(bus) = buses.pop() {
@@ -71,10 +78,12 @@ impl<C: ConfigurationAccess> Pci<C> {
                     buses.push(self.secondary_bus(device_function));
                 } else if let Some(device_type) = virtio_device_type(&information) {
                     found.push(Found { device_type, device_function });
+                } else {
+                    others.extend(Unsupported::on_pci(device_function, &information));
                 }
             }
         }
-        found
+        (found, others)
     }
 
     /// Enables memory access and bus mastering of the device, and locates its registers. `map` returns the
@@ -98,7 +107,10 @@ impl<C: ConfigurationAccess> Pci<C> {
             // SAFETY: the caller promises that what `map` gives is valid.
             Ok(unsafe { Registers::new(base, length) })
         };
-        let structures = capability::read(self, device_function)?;
+        let structures = capability::read(self, device_function).map_err(|error| {
+            let is_old = self.read_word(device_function, 0) >> 16 < MODERN_ID_MIN;
+            if is_old { PciDeviceError::Legacy } else { error }
+        })?;
         let mut root = self.root();
         let (_status, command) = root.get_status_command(device_function);
         let wanted = Command::MEMORY_SPACE | Command::BUS_MASTER | Command::INTERRUPT_DISABLE;

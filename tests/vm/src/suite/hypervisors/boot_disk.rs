@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use api::transport::{Credentials, Reply};
 use harness::{Cluster, program, wait};
+use launcher::machines::machine::EXIT_DEVICE;
 use serde_json::{Value, json};
 
 use super::World;
@@ -213,6 +214,45 @@ pub fn screen(world: &mut World) -> Result<()> {
     let other = lit("-cpu qemu64", "no source of random numbers")?;
     ensure!(one.min(other) > 0 && one != other, "{one} and {other} dots");
     Ok(())
+}
+
+/// A machine with devices that there is no driver for names them.
+pub fn foreign_devices(world: &mut World) -> Result<()> {
+    require_grub()?;
+    let bench = Bench::new(world)?;
+    let refuses = |options: &str, status: i32, texts: [&str; 2]| {
+        let options = format!("-netdev user,id=net,restrict=on -device {EXIT_DEVICE} {options}");
+        let mut guest = Guest::start(&bench.folder, &options)?;
+        let ended = wait::exit("it ends", BOOTS_WITHIN, &mut guest.qemu.0);
+        let printed = guest.printed();
+        let is_named = texts.iter().all(|text| printed.contains(text));
+        ensure!(is_named && ended?.code() == Some(status), "not {status}, {texts:?}: {printed}");
+        Ok(())
+    };
+    bench.write_disk("disk.img", true)?;
+    let (nic, drive) = ("-device virtio-net-pci,netdev=net", "drive=disk,bootindex=1");
+    for (devices, name) in [
+        (format!("-device nvme,serial=1,{drive}"), "the NVMe controller"),
+        (format!("-device pvscsi -device scsi-hd,{drive}"), "the PVSCSI controller"),
+        (format!("-device ide-hd,{drive}"), "the SATA controller"),
+        (format!("-M pc -device ide-hd,{drive}"), "the IDE controller"),
+        (format!("{BLK},disable-modern=on"), "the legacy virtio-blk device"),
+    ] {
+        refuses(&format!("{RAW} {nic} {devices}"), 35, ["there is no bootable disk", name])?;
+    }
+    for (model, name) in [
+        ("e1000", "the e1000 NIC"),
+        ("vmxnet3", "the vmxnet3 NIC"),
+        ("virtio-net-pci,disable-modern=on", "the legacy virtio-net device"),
+    ] {
+        let options = format!("{RAW} {BLK} -device {model},netdev=net,romfile=");
+        refuses(&options, 35, ["there is no NIC", name])?;
+    }
+    let board = format!("-M microvm -kernel {}", std::path::absolute(IMAGE)?.display());
+    let devices = "-device virtio-blk-device,drive=disk -append coterie.boot=a";
+    refuses(&format!("{board} {RAW} {devices}"), 35, ["legacy virtio-blk", "force-legacy=off"])?;
+    bench.write_disk("disk.img", false)?;
+    refuses(&format!("{RAW} {BLK} {nic}"), 33, ["there are no settings", "the SATA controller"])
 }
 
 /// An image that nobody confirms is given up by the node itself, and by a power failure.
