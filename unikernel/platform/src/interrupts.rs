@@ -240,7 +240,7 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
 /// Reports an exception of the processor, and ends the machine.
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
     const NMI: u8 = 2;
-    if vector == NMI && crate::watchdog::handle_interrupt() {
+    if vector == NMI && crate::trial::handle_interrupt() {
         return;
     }
     let address = x86_64::registers::control::Cr2::read_raw();

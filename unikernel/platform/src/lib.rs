@@ -40,4 +40,4 @@ pub mod processors;
 mod rtc;
 pub mod screen;
 pub mod serial;
-pub mod watchdog;
+pub mod trial;

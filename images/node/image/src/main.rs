@@ -29,7 +29,7 @@ use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
 use platform::screen::Everywhere;
-use platform::{backtrace, boot, entropy, memory, watchdog};
+use platform::{backtrace, boot, entropy, memory, trial};
 use pool::{PAGE_BYTES, Pool, Region};
 use virtio::InitError;
 use virtio::transport::{Advice, Purpose, Transport, Unsupported};
@@ -72,7 +72,7 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     let line = boot::command_line().unwrap_or_default();
     let loaded = bootdisk::Start::of(line);
     if let Some(seconds) = loaded.and_then(|it| it.trial_seconds) {
-        match watchdog::arm(seconds) {
+        match trial::arm(seconds) {
             true => note(&format_args!("this image is on trial for {seconds} s")),
             false => {
                 note(&"this image is on trial until the next start: the machine has no alarm clock")

@@ -4,7 +4,7 @@ use core::fmt::Write;
 
 use node::Node;
 use platform::screen::Screen;
-use platform::watchdog;
+use platform::trial;
 
 /// At most so many lines of the log are shown at a time, because the screen is slow.
 const LINES_MAX: usize = 6;
@@ -37,7 +37,7 @@ impl Overseer {
         }
         if self.is_on_trial && node.is_confirmed() {
             self.is_on_trial = false;
-            watchdog::disarm();
+            trial::disarm();
         }
     }
 }

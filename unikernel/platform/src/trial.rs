@@ -1,4 +1,4 @@
-//! Resets the machine unless it is called off in time, even if the node hangs with interrupts disabled.
+//! Resets the machine unless the trial of its image is called off in time, even if the node hangs.
 //!
 //! Few machines have a device for that. But all that boot from a disk have a real-time clock, whose alarm the
 //! I/O APIC can deliver as a non-maskable interrupt.
@@ -32,7 +32,7 @@ pub fn disarm() {
     ioapic::mask(RTC_LINE);
 }
 
-/// Handles a non-maskable interrupt. Returns false if it is not the watchdog's.
+/// Handles a non-maskable interrupt. Returns false if it is not the trial's.
 pub(crate) fn handle_interrupt() -> bool {
     let deadline = DEADLINE.load(Ordering::SeqCst);
     // The ticks for leases use the same line.
