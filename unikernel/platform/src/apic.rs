@@ -3,7 +3,7 @@
 
 use core::arch::x86_64::_mm_mfence;
 
-use base::Instant;
+use base::{Duration, Instant};
 use spin::Once;
 use x86_64::registers::model_specific::Msr;
 
@@ -136,12 +136,28 @@ pub(crate) struct Timer {
     ticks: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Kind {
     /// Compares with the time-stamp counter.
     TscDeadline,
     /// Counts down at this rate, in ticks per millisecond.
     Countdown { ticks_per_ms: u64 },
+}
+
+/// The kind of the first processor's timer.
+static KIND: Once<Kind> = Once::new();
+
+/// Gives the timer of this processor another vector.
+pub(crate) fn divert_timer(vector: u8) {
+    write(Register::TimerVector, read(Register::TimerVector) & !0xff | u32::from(vector));
+}
+
+/// Makes the timer of the first processor fire after this time, if there is a [`Timer`]. That only notices
+/// the change if an interrupt is counted as well.
+pub(crate) fn fire_in(span: Duration) {
+    let clock = Clock::new();
+    let now = clock.now();
+    KIND.get().inspect(|kind| kind.set(now + span, now, &clock));
 }
 
 impl Timer {
@@ -162,6 +178,7 @@ impl Timer {
             write(Register::TimerVector, u32::from(vector));
             Kind::Countdown { ticks_per_ms }
         };
+        KIND.call_once(|| kind);
         Timer { kind, processor, fires_at: None, ticks: interrupts::ticks(processor) }
     }
 
@@ -190,7 +207,14 @@ impl Timer {
             return;
         }
         self.fires_at = Some(deadline);
-        match self.kind {
+        self.kind.set(deadline, now, clock);
+    }
+}
+
+impl Kind {
+    #[inline(always)]
+    fn set(self, deadline: Instant, now: Instant, clock: &Clock) {
+        match self {
             Kind::TscDeadline => {
                 // SAFETY: the MSR exists, as the processor said.
                 unsafe { Msr::new(TSC_DEADLINE).write(clock.tsc_at(deadline)) };

@@ -5,7 +5,7 @@ use x86_64::instructions;
 
 use crate::apic::Timer;
 use crate::clock::Clock;
-use crate::interrupts;
+use crate::{interrupts, watchdog};
 
 /// Halts the processor when there is nothing to do.
 #[derive(Debug)]
@@ -34,13 +34,17 @@ impl Idle {
 
     /// Halts until a device interrupts, but at most until `deadline`. Returns immediately if that has passed.
     ///
-    /// Interrupts are disabled before and after: an interrupt that arrived since the caller last polled the
+    /// Devices cannot interrupt before and after: an interrupt that arrived since the caller last polled the
     /// devices is pending, and wakes the processor as soon as it has halted. So nothing is missed if the
     /// caller first enables the devices' interrupts, then polls once more, and then waits.
     ///
     /// The timer may fire early, because it is not changed when a deadline moves further away, as a
     /// follower's does with every heartbeat. In that case this function keeps waiting.
     pub fn wait(&mut self, deadline: Option<Instant>) {
+        let is_watched = watchdog::uses_timer();
+        if is_watched {
+            interrupts::admit_all_when_halted();
+        }
         let heard = interrupts::devices(self.processor);
         while deadline.is_none_or(|deadline| self.clock.now() < deadline)
             && interrupts::devices(self.processor) == heard
@@ -50,6 +54,9 @@ impl Idle {
             }
             instructions::interrupts::enable_and_hlt();
             instructions::interrupts::disable();
+        }
+        if is_watched {
+            interrupts::admit_only_timer();
         }
     }
 }

@@ -15,7 +15,7 @@ use x86_64::{instructions, set_general_handler};
 
 use crate::power::{self, Exit};
 use crate::screen::Everywhere;
-use crate::{apic, ioapic};
+use crate::{apic, ioapic, trial, watchdog};
 
 /// The first vector of the node; lower ones are exceptions and the kernel's lines.
 const VECTOR_FIRST: u8 = 0x80;
@@ -32,8 +32,14 @@ pub const PROCESSORS_MAX: usize = 8;
 /// The vectors of the processors' timers, and those for interrupts from devices and other processors.
 const VECTOR_TICK_FIRST: u8 = 0xd0;
 const VECTOR_CALL_FIRST: u8 = 0xe0;
-const _: () = assert!(VECTOR_CHANGE < VECTOR_TICK_FIRST);
-const _: () = assert!(PROCESSORS_MAX <= (VECTOR_CALL_FIRST - VECTOR_TICK_FIRST) as usize);
+/// The vector of the first processor's timer while the watchdog uses it.
+pub(crate) const VECTOR_WATCHDOG: u8 = VECTOR_CALL_FIRST - 1;
+/// The kernel's vector for an interrupt that was masked on its way to the processor.
+const VECTOR_SPURIOUS: u8 = 0x7f;
+/// The task priority that masks the vectors of devices, whose upper four bits are not above it.
+const PRIORITY_DEVICES: u8 = VECTOR_CHANGE >> 4;
+const _: () = assert!(PRIORITY_DEVICES < VECTOR_TICK_FIRST >> 4);
+const _: () = assert!(PROCESSORS_MAX <= (VECTOR_WATCHDOG - VECTOR_TICK_FIRST) as usize);
 
 /// The interrupt line of COM1.
 const LINE_COM1: u32 = 4;
@@ -133,8 +139,25 @@ pub(crate) fn call_message(processor: usize, apic_id: u8) -> Message {
     message_to(apic_id, call_vector(processor))
 }
 
-/// Whether the caller may be interrupted. After [`Interrupts::install`], only a halt is. Other processors run
-/// the kernel for longer.
+/// Lets the timer interrupt the caller's work. The interrupts of devices stay pending.
+pub(crate) fn admit_only_timer() {
+    set_priority(PRIORITY_DEVICES);
+    instructions::interrupts::enable();
+}
+
+/// Undoes [`admit_only_timer`].
+pub(crate) fn admit_all_when_halted() {
+    instructions::interrupts::disable();
+    set_priority(0);
+}
+
+fn set_priority(priority: u8) {
+    // SAFETY: the task priority only delays interrupts.
+    unsafe { core::arch::asm!("mov cr8, {}", in(reg) u64::from(priority), options(nostack)) };
+}
+
+/// Whether the caller may be interrupted by a handler that allocates. After [`Interrupts::install`], there is
+/// none. Other processors run the kernel for longer.
 #[inline]
 pub(crate) fn may_be_enabled() -> bool {
     cfg!(feature = "smp") || !TABLE.is_completed()
@@ -203,6 +226,8 @@ unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
     }
     table[VECTOR_SERIAL].set_handler_fn(input);
     table[VECTOR_CHANGE].set_handler_fn(change);
+    table[VECTOR_WATCHDOG].set_handler_fn(watched_tick);
+    table[VECTOR_SPURIOUS].set_handler_fn(spurious);
     for processor in 0..PROCESSORS_MAX {
         table[VECTOR_TICK_FIRST + processor as u8].set_handler_fn(TICK[processor]);
         table[VECTOR_CALL_FIRST + processor as u8].set_handler_fn(WAKE[processor]);
@@ -218,6 +243,15 @@ extern "x86-interrupt" fn tick<const PROCESSOR: usize>(_frame: InterruptStackFra
     COUNTS[PROCESSOR].ticks.fetch_add(1, Ordering::Relaxed);
     apic::end_of_interrupt();
 }
+
+extern "x86-interrupt" fn watched_tick(frame: InterruptStackFrame) {
+    COUNTS[0].ticks.fetch_add(1, Ordering::Relaxed);
+    watchdog::handle_timer(frame.instruction_pointer.as_u64());
+    apic::end_of_interrupt();
+}
+
+/// It must not be acknowledged.
+extern "x86-interrupt" fn spurious(_frame: InterruptStackFrame) {}
 
 extern "x86-interrupt" fn wake<const PROCESSOR: usize>(_frame: InterruptStackFrame) {
     COUNTS[PROCESSOR].devices.fetch_add(1, Ordering::Relaxed);
@@ -240,17 +274,17 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
 /// Reports an exception of the processor, and ends the machine.
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
     const NMI: u8 = 2;
-    if vector == NMI && crate::trial::handle_interrupt() {
+    let place = frame.instruction_pointer.as_u64();
+    if vector == NMI && (watchdog::handle_alarm(place) || trial::handle_interrupt()) {
         return;
     }
     let address = x86_64::registers::control::Cr2::read_raw();
     // Errors are ignored: there is nobody left to report them to.
     let _ = writeln!(
         Everywhere,
-        "\ncoterie: fatal: exception {vector} ({}) at {:#x}, error code {:#x}, address {address:#x}, \
+        "\ncoterie: fatal: exception {vector} ({}) at {place:#x}, error code {:#x}, address {address:#x}, \
          stack {:#x}",
         exception_name(vector),
-        frame.instruction_pointer.as_u64(),
         error_code.unwrap_or(0),
         frame.stack_pointer.as_u64(),
     );

@@ -5,8 +5,9 @@
 //! random numbers. All other crates can be built for any host without it.
 //!
 //! The node runs to completion as the kernel's first and only task, with interrupts disabled; they are only
-//! enabled while [`idle::Idle::wait`] has halted the processor, and do nothing but wake it. With the feature
-//! `smp`, further processors do the same, each in a task of its own (`processors`).
+//! enabled while [`idle::Idle::wait`] has halted the processor, and do nothing but wake it. Only the
+//! [`watchdog`] interrupts its work. With the feature `smp`, further processors run in the same way, each in a
+//! task of its own (`processors`).
 #![no_std]
 #![feature(abi_x86_interrupt)]
 
@@ -41,3 +42,4 @@ mod rtc;
 pub mod screen;
 pub mod serial;
 pub mod trial;
+pub mod watchdog;

@@ -15,7 +15,7 @@ use crate::idle::Idle;
 use crate::paging::map_registers;
 use crate::screen::{Everywhere, Screen};
 use crate::serial::Serial;
-use crate::{boot, firmware};
+use crate::{boot, firmware, watchdog};
 
 /// Why the node stops. QEMU's `isa-debug-exit` turns the code v into the exit status 2v + 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +64,7 @@ const KEYBOARD_CONTROLLER: u16 = 0x64;
 
 /// Stops the machine. Only data on the disk survives.
 pub fn exit(exit: Exit) -> ! {
+    watchdog::stop();
     Serial::new().flush();
     // SAFETY: the write ends QEMU or, where the device is absent, does nothing.
     let report = || unsafe { Port::<u32>::new(DEBUG_EXIT).write(exit.code()) };
@@ -106,6 +107,7 @@ fn linger(may_halt: bool) {
 /// Called by the kernel after it has printed a panic on the serial port, and before it resets the machine.
 #[unsafe(no_mangle)]
 fn coterie_panicked(panic: &core::panic::PanicInfo<'_>) {
+    watchdog::stop();
     if boot::has_loader() {
         let _ = writeln!(Screen, "coterie: {panic}");
         // SAFETY: the write ends QEMU as the kernel would or, where the device is absent, does nothing.
@@ -130,6 +132,7 @@ fn enter_soft_off() {
 
 /// Restarts the machine from its image.
 pub fn reset() -> ! {
+    watchdog::stop();
     Serial::new().flush();
     // SAFETY: the writes reset the machine or do nothing.
     unsafe {

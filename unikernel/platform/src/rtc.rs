@@ -3,9 +3,14 @@
 //! It goes on while the machine is paused, and follows the host's clock. Firecracker has none, and neither
 //! has QEMU's microvm with KVM.
 
+use core::sync::atomic::{AtomicU8, Ordering};
+
 use spin::Once;
 use time::{Date, Month};
 use x86_64::instructions::port::Port;
+
+/// Its interrupt line.
+pub(crate) const LINE: u32 = 8;
 
 const INDEX: u16 = 0x70;
 const DATA: u16 = 0x71;
@@ -20,6 +25,7 @@ const UPDATING: u8 = 0x80;
 const DIVIDER: u8 = 0x70;
 const DIVIDER_32_KHZ: u8 = 0x20;
 const RATE_8_HZ: u8 = 13;
+const RATE_64_HZ: u8 = 10;
 const STATUS_B: u8 = 0x0b;
 const BINARY: u8 = 0x04;
 const PERIODIC: u8 = 0x40;
@@ -32,6 +38,11 @@ const UPDATED: u8 = 0x10;
 
 /// Time between two ticks.
 pub(crate) const TICK_MS: u64 = 125;
+/// The rate of [`answer_with_fast_ticks`].
+pub(crate) const FAST_HZ: u32 = 64;
+
+/// The register that was selected last.
+static SELECTED: AtomicU8 = AtomicU8::new(STATUS_A);
 
 /// Whether there is such a clock. It is asked only once: Firecracker logs each access to a missing device.
 pub(crate) fn is_present() -> bool {
@@ -54,9 +65,45 @@ pub(crate) fn take_tick() -> bool {
     read(STATUS_C) & (PERIODIC | UPDATED) != 0
 }
 
+/// Whether the clock ticks.
+pub(crate) fn is_ticking() -> bool {
+    read(STATUS_B) & PERIODIC != 0
+}
+
+/// Lowers the interrupt line. Returns whether the alarm or a tick had raised it.
+pub(crate) fn take_interrupt() -> bool {
+    read(STATUS_C) & (PERIODIC | ALARM) != 0
+}
+
+/// If the alarm or a tick has raised the interrupt line, lowers it, lets the clock tick at [`FAST_HZ`], and
+/// returns true. It may interrupt the other functions of this module.
+pub(crate) fn answer_with_fast_ticks() -> bool {
+    let interrupted = SELECTED.load(Ordering::SeqCst);
+    let has_rung = take_interrupt();
+    if has_rung && !is_ticking() {
+        write(STATUS_A, DIVIDER_32_KHZ | RATE_64_HZ);
+        write(STATUS_B, read(STATUS_B) | PERIODIC);
+    }
+    select(interrupted);
+    has_rung
+}
+
 /// Raises the clock's interrupt line in so many seconds, which are less than a day. `None` if there is no
 /// clock.
 pub(crate) fn set_alarm(seconds: u32) -> Option<()> {
+    let format = write_alarm(seconds)?;
+    take_interrupt();
+    write(STATUS_B, format | ALARM);
+    Some(())
+}
+
+/// Like [`set_alarm`], but ends the ticks, and leaves an interrupt that is on its way to its handler.
+pub(crate) fn move_alarm(seconds: u32) -> Option<()> {
+    write_alarm(seconds).map(|format| write(STATUS_B, format & !PERIODIC | ALARM))
+}
+
+/// Writes the time of the alarm, and returns the status register B.
+fn write_alarm(seconds: u32) -> Option<u8> {
     // An update takes less than a millisecond.
     let now = (0..100_000).take_while(|_| is_present()).find_map(|_| unix_seconds())?;
     let at = now + u64::from(seconds);
@@ -67,9 +114,7 @@ pub(crate) fn set_alarm(seconds: u32) -> Option<()> {
             if format & BINARY != 0 { number } else { number / 10 * 16 + number % 10 } as u8,
         );
     }
-    read(STATUS_C);
-    write(STATUS_B, format | ALARM);
-    Some(())
+    Some(format)
 }
 
 /// The seconds since 1970. `None` if the second is just changing.
@@ -95,18 +140,23 @@ pub(crate) fn unix_seconds() -> Option<u64> {
     time.assume_utc().unix_timestamp().try_into().ok()
 }
 
-fn read(register: u8) -> u8 {
-    // SAFETY: selecting and reading these registers has no other effect, and nothing else uses the device.
+fn select(register: u8) {
+    SELECTED.store(register, Ordering::SeqCst);
+    // Unlike `Port`, this is known to the compiler as an access to memory, so it stays behind the store.
+    // SAFETY: selecting a register has no other effect.
     unsafe {
-        Port::new(INDEX).write(NMI_DISABLED | register);
-        Port::new(DATA).read()
+        core::arch::asm!("out dx, al", in("dx") INDEX, in("al") NMI_DISABLED | register, options(nostack));
     }
 }
 
+fn read(register: u8) -> u8 {
+    select(register);
+    // SAFETY: reading only clears the flags of status C, and nothing else uses the device.
+    unsafe { Port::new(DATA).read() }
+}
+
 fn write(register: u8, value: u8) {
+    select(register);
     // SAFETY: the callers change only the ticks and the alarm, and nothing else uses the device.
-    unsafe {
-        Port::new(INDEX).write(NMI_DISABLED | register);
-        Port::new(DATA).write(value);
-    }
+    unsafe { Port::new(DATA).write(value) };
 }

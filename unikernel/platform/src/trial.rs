@@ -12,7 +12,6 @@ use crate::clock::Clock;
 use crate::serial::Serial;
 use crate::{apic, ioapic, power, rtc};
 
-const RTC_LINE: u32 = 8;
 const NEVER_ARMED: u64 = 0;
 
 /// When the machine is reset, in nanoseconds of its clock.
@@ -23,13 +22,13 @@ pub fn arm(seconds: u32) -> bool {
     let deadline = Clock::new().now() + Duration::from_secs(seconds.into());
     DEADLINE.store(deadline.as_nanos(), Ordering::SeqCst);
     // The alarm may be up to a second early.
-    ioapic::route_as_nmi(RTC_LINE, apic::id()).and_then(|()| rtc::set_alarm(seconds + 2)).is_some()
+    ioapic::route_as_nmi(rtc::LINE, apic::id()).and_then(|()| rtc::set_alarm(seconds + 2)).is_some()
 }
 
 /// Calls it off.
 pub fn disarm() {
     DEADLINE.store(u64::MAX, Ordering::SeqCst);
-    ioapic::mask(RTC_LINE);
+    ioapic::mask(rtc::LINE);
 }
 
 /// Handles a non-maskable interrupt. Returns false if it is not the trial's.

@@ -211,7 +211,7 @@ fn start<T: Transport>(
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a
     // fortieth of the image.
     let stop = match node.map(ManuallyDrop::new) {
-        Ok(node) => run::run(node, &mut devices, clock, moment, overseer::Overseer::new(loaded)),
+        Ok(node) => run::run(node, &mut devices, clock, moment, loaded),
         Err(stop) => stop,
     };
     if let Stop::Disk(reason) | Stop::Device(reason) | Stop::Settings(reason) = &stop {

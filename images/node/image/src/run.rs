@@ -57,10 +57,11 @@ pub fn run<T: Transport>(
     devices: &mut Devices<T>,
     clock: Clock,
     mut moment: Moment,
-    mut overseer: Overseer,
+    loaded: Option<bootdisk::Start>,
 ) -> Stop {
     memory::enlarge_translations();
     let mut idle = Idle::new(clock);
+    let mut overseer = Overseer::new(loaded, &idle, clock.now());
     let mut terminal = Terminal::default();
     let mut waiting = Waiting { first_sector: devices.first_sector, ..Waiting::default() };
     let mut check_at = clock.now() + CHECK_EVERY;
@@ -109,7 +110,7 @@ pub fn run<T: Transport>(
                     now,
                 );
             }
-            overseer.look(&node);
+            overseer.look(&node, &idle, now);
             tell_of_machine(&mut node);
             tell_of_nics(&mut node, devices, now);
             if turns > BUSY_ITERATIONS {

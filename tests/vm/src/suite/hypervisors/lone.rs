@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, ELECTION_WITHIN, Program, wait};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::qmp;
 
@@ -97,6 +99,11 @@ impl<'a> Lone<'a> {
     /// Connects to its monitor.
     pub fn monitor(&self) -> Result<qmp::Monitor> {
         qmp::Monitor::connect(&self.cluster.folder().join("qmp.sock"))
+    }
+
+    /// Sends a signal to QEMU.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(Pid::from_raw(self.qemu.0.id().try_into()?), signal)?)
     }
 
     /// Tells its shell to power off, and checks the exit status of QEMU.

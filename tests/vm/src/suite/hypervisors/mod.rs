@@ -12,6 +12,7 @@ pub mod recovery;
 pub mod routed;
 mod saved;
 pub mod site;
+pub mod watchdog;
 
 use std::fs::{self, File};
 use std::path::Path;
