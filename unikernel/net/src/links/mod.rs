@@ -158,6 +158,8 @@ pub struct Counters {
 #[derive(Debug)]
 pub struct Links {
     config: Config,
+    /// See [`Links::limit_mtu`]. Invariant: at most that of `config`.
+    mtu: usize,
     pool: Pool,
     memory: Memory,
     /// Peers and guests.
@@ -196,6 +198,7 @@ impl Links {
         let peers = peers.map(peer).collect();
         let memory = Memory::new(config.memory_bytes, &Faults::default());
         Links {
+            mtu: config.mtu,
             config,
             pool,
             memory,
@@ -235,12 +238,24 @@ impl Links {
         }
     }
 
+    /// Limits packets to the MTU that the network announces, or ends the limit. That saves the search for the
+    /// MTU of each path. No MTU counts that is above the NIC's, or below the minimum of IPv4.
+    pub fn limit_mtu(&mut self, mtu: Option<u16>) {
+        let mtu = mtu.map_or(usize::MAX, |mtu| mtu.max(base::limits::IPV4_MTU_MIN).into());
+        let mtu = mtu.min(self.config.mtu);
+        if core::mem::replace(&mut self.mtu, mtu) != mtu {
+            let content_max = frame::content_max(mtu, self.trailer_bytes(), &self.pool);
+            self.peers.values_mut().for_each(|peer| peer.limit_path(content_max));
+            self.wake_all();
+        }
+    }
+
     fn content_max(&self) -> usize {
         frame::content_max(self.config.mtu, self.trailer_bytes(), &self.pool)
     }
 
     fn ensure_link(&mut self, id: NodeId, now: Instant) {
-        let content_max = self.content_max();
+        let content_max = frame::content_max(self.mtu, self.trailer_bytes(), &self.pool);
         let own_life = Life { epoch: self.config.epoch, nonce: self.config.nonce };
         let first_stream = self.first_stream;
         let admission = &self.admission;

@@ -26,7 +26,7 @@ const RAISE_AFTER: Duration = Duration::from_secs(600);
 /// The path to one peer.
 #[derive(Debug)]
 pub(super) struct Path {
-    /// What the NIC allows, and what is used.
+    /// What the network allows, and what is used.
     limit: usize,
     current: usize,
     /// When the last search has ended.
@@ -64,6 +64,13 @@ impl Path {
     /// The longest content of a frame.
     pub(super) fn content_max(&self) -> usize {
         self.current
+    }
+
+    /// Sets what the network allows. A path that was found to be narrower stays so.
+    pub(super) fn set_limit(&mut self, limit: usize) {
+        self.current = if self.current == self.limit { limit } else { self.current.min(limit) };
+        self.limit = limit;
+        self.search = None;
     }
 
     /// A frame with so much content was lost again.

@@ -334,6 +334,12 @@ impl Peer {
         self.path.content_max() + super::frame::HEADERS_BYTES
     }
 
+    /// Sets the longest content of a frame that the network allows.
+    pub(super) fn limit_path(&mut self, content_max: usize) {
+        self.path.set_limit(content_max);
+        self.follow_path();
+    }
+
     /// Gives up frames that the path does not carry: their sequence numbers leave no room to cut them.
     fn follow_path(&mut self) {
         let bytes = self.path.content_max();

@@ -74,3 +74,22 @@ fn a_peer_that_is_gone_or_old_says_nothing_about_the_path() {
         assert_eq!((network.mtus(), network.nodes[&node(1)].0.poll_timeout()), (vec![], None));
     }
 }
+
+#[test]
+fn an_announced_mtu_needs_no_search() {
+    let mut network = Network::new(2, 1);
+    for (mtu, announced) in [(1400, Some(1400)), (576, Some(0)), (1500, Some(9000)), (1500, None)] {
+        network.mtu = mtu;
+        network.nodes.get_mut(&node(1)).unwrap().0.limit_mtu(announced);
+        assert_eq!(network.time_to_deliver(), Duration::from_millis(100), "{announced:?}");
+        network.run(Duration::from_secs(1));
+        assert_eq!(network.mtus(), [0; 0]);
+    }
+    // A narrower path is still found, and remembered.
+    network.mtu = 1300;
+    network.time_to_deliver();
+    network.run(Duration::from_secs(1));
+    assert_eq!(network.mtus(), [1300]);
+    network.nodes.get_mut(&node(1)).unwrap().0.limit_mtu(Some(1400));
+    assert_eq!(network.time_to_deliver(), Duration::from_millis(100));
+}
