@@ -164,7 +164,7 @@ impl Node {
         let Some((routed, member)) = self.routed.as_mut().zip(self.replica.member()) else {
             return;
         };
-        let Routed { routes, resolver, settings, .. } = &mut **routed;
+        let Routed { routes, resolver, settings, lease, .. } = &mut **routed;
         let (own, retired) = (self.about.settings.id, &member.raft.final_configuration().retired);
         let hosts = member.members.hosts(&member.raft).chain(&settings.hosts);
         let hosts: Vec<_> = hosts.filter(|(id, _)| *id != own && !retired.contains(id)).collect();
@@ -189,6 +189,7 @@ impl Node {
             .set_urls(urls, &mut settings.hosts.iter().chain(&member.raft.configuration().hosts));
         let seen = |id| if id == own { routes.address(id) } else { routes.heard(id) };
         self.replica.keep_hosts(&settings.hosts, &seen);
+        self.replica.limit_mtu(lease.as_ref().and_then(|it| it.mtu));
     }
 }
 

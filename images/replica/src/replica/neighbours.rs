@@ -73,6 +73,13 @@ impl ReplicatedLog {
         is_full && links.backlog(to).is_some_and(|link| !link.is_silent)
     }
 
+    /// See [`net::links::Links::limit_mtu`]. It has no effect until the disk is loaded.
+    pub fn limit_mtu(&mut self, mtu: Option<u16>) {
+        if let Some(member) = &mut self.member {
+            member.links.limit_mtu(mtu);
+        }
+    }
+
     /// See [`net::links::Links::throttle`].
     pub fn throttle(&mut self, peer: NodeId, now: Instant) {
         if let Some(member) = &mut self.member {
