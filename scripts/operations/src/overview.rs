@@ -3,6 +3,7 @@
 use std::io::{Write, stdout};
 use std::time::Duration;
 
+use api::cluster::Advice;
 use api::health::{MachineState, NodeStatus};
 use api::{Cluster, status};
 use hostkit::progress::Progress;
@@ -33,7 +34,9 @@ pub fn show_status(cluster: &dyn Cluster, is_json: bool, is_check: bool) -> anyh
         write!(stdout(), "{}", report::to_table(cluster, &nodes))?;
         // That a stopped cluster has no quorum is no news.
         let is_on = nodes.iter().any(|status| status.pid.is_some() || status.raft.is_some());
-        if let Some(replicas) = replicas.filter(|it| is_on || !it.has_quorum()) {
+        if let Some(note) = rejected_majority(cluster, &nodes) {
+            writeln!(stdout(), "{note}")?;
+        } else if let Some(replicas) = replicas.filter(|it| is_on || !it.has_quorum()) {
             let notes = [replicas.problem(), replicas.shortage()];
             notes.iter().flatten().try_for_each(|note| writeln!(stdout(), "{note}"))?;
         }
@@ -43,6 +46,20 @@ pub fn show_status(cluster: &dyn Cluster, is_json: bool, is_check: bool) -> anyh
     }
     anyhow::ensure!(!is_check || status::serves(cluster, &nodes), "the cluster does not serve");
     Ok(())
+}
+
+/// What to do if so many nodes are rejected that the others are no majority.
+fn rejected_majority(cluster: &dyn Cluster, nodes: &[NodeStatus]) -> Option<String> {
+    let (rejected, others): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|it| it.health.name == "rejected");
+    let survivor =
+        others.first().or(rejected.first()).filter(|_| rejected.len() >= others.len())?;
+    Some(format!(
+        "The other nodes are no majority, so the cluster can neither serve nor replace nodes. This happens \
+         when machines are rebuilt, or restored from the hypervisor's backups. Keep all disks, and save the \
+         data with '{}'",
+        cluster.advice(Advice::RecoverFrom(survivor.node))
+    ))
 }
 
 /// Waits until all nodes are healthy, and prints their status.

@@ -121,6 +121,7 @@ fn rebuild_majority(site: &mut Site) -> Result<()> {
     run(site, "--context prod status --check", false, "does not serve")?;
     start(site, 3)?;
     await_status(site, "prod", "is rejected", 2)?;
+    run(site, "--context prod status", true, "--context prod recover --output FILE")?;
     run(site, "--context prod status --wait", false, "not all nodes are healthy")?;
     // Of the three disks, only one has a log.
     run(site, "--context prod recover --dry-run", true, "Found on the disk of node 3").map(drop)
