@@ -9,11 +9,11 @@ use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::kernel::KernelConnection;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
-use rustls::{AlertDescription, CommonState, Error};
+use rustls::{AlertDescription, CommonState, Error, ProtocolVersion};
 
 use crate::Certificate;
 use crate::provider::with_random;
-use crate::records::Protection;
+use crate::records::{Protection, Version};
 use crate::session::Buffers;
 
 /// A connection in its handshake.
@@ -40,7 +40,8 @@ struct Step {
 pub(crate) struct Keys {
     pub(crate) sending: Protection,
     pub(crate) receiving: Protection,
-    schedule: Schedule,
+    /// `None` in TLS 1.2, which has the same keys to the end.
+    schedule: Option<Schedule>,
 }
 
 impl Side {
@@ -89,6 +90,10 @@ impl Side {
 
     /// Ends the use of rustls, once the handshake is over.
     pub(crate) fn into_keys(self) -> Result<Keys, Error> {
+        let version = match self.state().protocol_version() {
+            Some(ProtocolVersion::TLSv1_2) => Version::Tls12,
+            _ => Version::Tls13,
+        };
         let (secrets, schedule) = match self {
             Side::Server(it) => it
                 .dangerous_into_kernel_connection()
@@ -98,9 +103,9 @@ impl Side {
                 .map(|(secrets, rest)| (secrets, Schedule::Client(rest))),
         }?;
         Ok(Keys {
-            sending: Protection::of(secrets.tx),
-            receiving: Protection::of(secrets.rx),
-            schedule,
+            sending: Protection::of(version, secrets.tx),
+            receiving: Protection::of(version, secrets.rx),
+            schedule: (version == Version::Tls13).then_some(schedule),
         })
     }
 }
@@ -137,23 +142,31 @@ fn follow<Data>(
 }
 
 impl Keys {
-    pub(crate) fn is_client(&self) -> bool {
-        matches!(self.schedule, Schedule::Client(_))
+    /// Whether handshake messages may still follow, such as the one that announces a new key.
+    pub(crate) fn is_tls13(&self) -> bool {
+        self.schedule.is_some()
+    }
+
+    /// Whether the peer may offer to resume the session.
+    pub(crate) fn takes_tickets(&self) -> bool {
+        matches!(self.schedule, Some(Schedule::Client(_)))
     }
 
     pub(crate) fn update_sending(&mut self) -> Result<(), Error> {
-        self.sending = Protection::of(match &mut self.schedule {
+        let secrets = match self.schedule.as_mut().ok_or(Error::EncryptError)? {
             Schedule::Server(it) => it.update_tx_secret(),
             Schedule::Client(it) => it.update_tx_secret(),
-        }?);
+        };
+        self.sending = Protection::of(Version::Tls13, secrets?);
         Ok(())
     }
 
     pub(crate) fn update_receiving(&mut self) -> Result<(), Error> {
-        self.receiving = Protection::of(match &mut self.schedule {
+        let secrets = match self.schedule.as_mut().ok_or(Error::DecryptError)? {
             Schedule::Server(it) => it.update_rx_secret(),
             Schedule::Client(it) => it.update_rx_secret(),
-        }?);
+        };
+        self.receiving = Protection::of(Version::Tls13, secrets?);
         Ok(())
     }
 }

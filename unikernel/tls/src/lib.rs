@@ -1,7 +1,8 @@
-//! TLS 1.3 without I/O, and the certificates for it.
+//! TLS 1.3 and 1.2 without I/O, and the certificates for it.
 //!
 //! This is the only crate that knows rustls, which does the handshakes. Certificates have P-256 keys, because
-//! browsers refuse Ed25519 and RSA would block a node. There is no resumption and no early data.
+//! browsers refuse Ed25519 and RSA would block a node. There is no resumption, no early data
+//! and no renegotiation.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -26,8 +27,8 @@ pub use session::Session;
 
 /// The first byte that a client sends. No request in RESP or HTTP begins with it.
 pub const FIRST_BYTE: u8 = 22;
-/// What a record adds to its content, in bytes.
-pub const RECORD_OVERHEAD_BYTES: usize = 22;
+/// The most that a record adds to its content, in bytes.
+pub const RECORD_OVERHEAD_BYTES: usize = 29;
 
 /// Why a connection has failed.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]

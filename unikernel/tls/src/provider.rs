@@ -7,10 +7,12 @@ use alloc::vec::Vec;
 use crypto::{DIGEST_BYTES, Digest, Hasher, KEY_BYTES, Random};
 use p256::ecdsa::signature::Verifier;
 use p256::ecdsa::{Signature, VerifyingKey};
+use rustls::crypto::tls12::PrfUsingHmac;
 use rustls::crypto::tls13::HkdfUsingHmac;
 use rustls::crypto::{
-    ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyProvider,
-    SecureRandom, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms, hash, hmac,
+    ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyExchangeAlgorithm,
+    KeyProvider, SecureRandom, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms, hash,
+    hmac,
 };
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, UnixTime,
@@ -19,14 +21,12 @@ use rustls::pki_types::{
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
-    Tls13CipherSuite, sign,
+    Tls12CipherSuite, Tls13CipherSuite, sign,
 };
 
 use crate::Key;
-use crate::records::Algorithm;
+use crate::records::{Algorithm, CONFIDENTIALITY_LIMIT};
 
-/// The number of full records that one key of AES-GCM may protect (RFC 8446, section 5.5).
-pub(crate) const CONFIDENTIALITY_LIMIT: u64 = 1 << 24;
 /// The first byte of an uncompressed point (SEC 1), the only form that TLS 1.3 allows.
 const UNCOMPRESSED_POINT: u8 = 4;
 
@@ -62,28 +62,55 @@ fn with_lent<T>(action: impl FnOnce(&mut Option<Random>) -> T) -> T {
 }
 
 /// The algorithms, in the order of preference. ChaCha20 comes first: without AES instructions it is three
-/// times as fast. RFC 8446 requires AES-128-GCM and P-256.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    static SUITES: [Tls13CipherSuite; 2] = [
-        suite(CipherSuite::TLS13_CHACHA20_POLY1305_SHA256, &Algorithm::ChaCha),
-        suite(CipherSuite::TLS13_AES_128_GCM_SHA256, &Algorithm::Aes),
+/// times as fast. RFC 8446 requires AES-128-GCM and P-256. TLS 1.2 has the same ciphers, and always an
+/// ephemeral key exchange.
+pub(crate) fn provider() -> CryptoProvider {
+    use Algorithm::{Aes, ChaCha};
+    const ECDSA: &[SignatureScheme] = &[SignatureScheme::ECDSA_NISTP256_SHA256];
+    static TLS13: [Tls13CipherSuite; 2] = [
+        tls13(CipherSuite::TLS13_CHACHA20_POLY1305_SHA256, &ChaCha),
+        tls13(CipherSuite::TLS13_AES_128_GCM_SHA256, &Aes),
     ];
-    Arc::new(CryptoProvider {
-        cipher_suites: SUITES.iter().map(SupportedCipherSuite::Tls13).collect(),
+    static TLS12: [Tls12CipherSuite; 2] = [
+        tls12(CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, &ChaCha, ECDSA),
+        tls12(CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, &Aes, ECDSA),
+    ];
+    let older = TLS12.iter().map(SupportedCipherSuite::Tls12);
+    CryptoProvider {
+        cipher_suites: TLS13.iter().map(SupportedCipherSuite::Tls13).chain(older).collect(),
         kx_groups: Vec::from([&Group::X25519 as &dyn SupportedKxGroup, &Group::P256]),
         signature_verification_algorithms: SIGNATURES,
         secure_random: &Environment,
         key_provider: &Environment,
-    })
+    }
 }
 
-const fn suite(suite: CipherSuite, aead_alg: &'static Algorithm) -> Tls13CipherSuite {
-    let common = CipherSuiteCommon {
+const fn common(suite: CipherSuite) -> CipherSuiteCommon {
+    CipherSuiteCommon {
         suite,
         hash_provider: &Sha256,
         confidentiality_limit: CONFIDENTIALITY_LIMIT,
-    };
-    Tls13CipherSuite { common, hkdf_provider: &HkdfUsingHmac(&Sha256), aead_alg, quic: None }
+    }
+}
+
+const fn tls13(suite: CipherSuite, aead_alg: &'static Algorithm) -> Tls13CipherSuite {
+    let hkdf_provider = &HkdfUsingHmac(&Sha256);
+    Tls13CipherSuite { common: common(suite), hkdf_provider, aead_alg, quic: None }
+}
+
+const fn tls12(
+    suite: CipherSuite,
+    aead_alg: &'static Algorithm,
+    sign: &'static [SignatureScheme],
+) -> Tls12CipherSuite {
+    let kx = KeyExchangeAlgorithm::ECDHE;
+    Tls12CipherSuite {
+        common: common(suite),
+        prf_provider: &PrfUsingHmac(&Sha256),
+        kx,
+        sign,
+        aead_alg,
+    }
 }
 
 /// What rustls would ask an operating system for.

@@ -8,14 +8,14 @@ use core::fmt;
 use crypto::Random;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, UnbufferedClientConnection};
-use rustls::crypto::verify_tls13_signature;
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert, UnbufferedServerConnection};
 use rustls::sign::CertifiedKey;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, PeerIncompatible,
-    ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig,
+    SignatureScheme,
 };
 
 use crate::certificate::verify;
@@ -88,7 +88,7 @@ impl Server {
     /// certificates of users, and certificates from the `issuers`.
     ///
     /// # Panics
-    /// Never: the provider has suites for TLS 1.3.
+    /// Never: the provider has suites for both versions.
     pub fn new(
         identity: Identity,
         hosts: Vec<(String, Identity)>,
@@ -100,11 +100,12 @@ impl Server {
             let anchor = webpki::anchor_from_trusted_cert(&der);
             names.extend(anchor.map(|it| DistinguishedName::in_sequence(&it.subject)));
         }
-        let mut config = ServerConfig::builder_with_details(provider(), Arc::new(Environment))
-            .with_safe_default_protocol_versions()
-            .expect("there are suites")
-            .with_client_cert_verifier(Arc::new(AnyClient { issuers: names }))
-            .with_cert_resolver(Arc::new(IdentityByHost { hosts, fallback: identity }));
+        let mut config =
+            ServerConfig::builder_with_details(provider().into(), Arc::new(Environment))
+                .with_safe_default_protocol_versions()
+                .expect("there are suites")
+                .with_client_cert_verifier(Arc::new(AnyClient { issuers: names }))
+                .with_cert_resolver(Arc::new(IdentityByHost { hosts, fallback: identity }));
         config.alpn_protocols = protocols.iter().map(|it| it.as_bytes().into()).collect();
         config.ignore_client_order = true;
         config.enable_secret_extraction = true;
@@ -157,12 +158,23 @@ impl Client {
         &self,
         server: Expected,
         unix_seconds: u64,
+        random: Random,
+    ) -> Result<Session, Error> {
+        self.connect_with(provider(), server, unix_seconds, random)
+    }
+
+    /// Like [`Client::connect`], but offers only the algorithms of `provider`.
+    pub(crate) fn connect_with(
+        &self,
+        provider: CryptoProvider,
+        server: Expected,
+        unix_seconds: u64,
         mut random: Random,
     ) -> Result<Session, Error> {
         let name = ServerName::try_from(server.host)
             .map_err(|_| Error(rustls::Error::UnsupportedNameType))?;
         let trust = Trust { anchors: self.anchors.clone(), uri: server.uri, unix_seconds };
-        let builder = ClientConfig::builder_with_details(provider(), Arc::new(Environment))
+        let builder = ClientConfig::builder_with_details(provider.into(), Arc::new(Environment))
             .with_safe_default_protocol_versions()
             .map_err(Error)?
             .dangerous()
@@ -187,11 +199,11 @@ macro_rules! check_signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
         ) -> Checked<HandshakeSignatureValid> {
-            Err(PeerIncompatible::Tls12NotOffered.into())
+            verify_tls12_signature(message, certificate, signature, &SIGNATURES)
         }
 
         fn verify_tls13_signature(

@@ -8,13 +8,10 @@ use crypto::{Digest, Random};
 use rustls::{AlertDescription, ContentType, InvalidMessage, PeerMisbehaved};
 
 use crate::handshake::{Keys, Side};
-use crate::provider::CONFIDENTIALITY_LIMIT;
-use crate::records::HEADER_BYTES;
+use crate::records::{CONFIDENTIALITY_LIMIT, CONTENT_MAX_BYTES, HEADER_BYTES};
 use crate::{Certificate, Error};
 
-/// The longest content of a record (RFC 8446, section 5.1).
-const CONTENT_MAX_BYTES: usize = 16 * 1024;
-/// The most that a peer's encryption may add to the content (section 5.2).
+/// The most that a peer's encryption may add to the content (RFC 8446, section 5.2).
 const EXPANSION_MAX_BYTES: usize = 256;
 /// The longest record, which must be whole before any of it can be used.
 const INPUT_MAX_BYTES: usize = HEADER_BYTES + CONTENT_MAX_BYTES + EXPANSION_MAX_BYTES;
@@ -22,7 +19,7 @@ const INPUT_MAX_BYTES: usize = HEADER_BYTES + CONTENT_MAX_BYTES + EXPANSION_MAX_
 const HANDSHAKE_BYTES: usize = 3 * 1024;
 /// What rustls allocates for the key schedule of an established connection.
 const SCHEDULE_BYTES: usize = 512;
-/// The sending key is replaced after this many records.
+/// In TLS 1.3, the sending key is replaced after this many records.
 const RECORDS_PER_KEY: u64 = if cfg!(test) { 5 } else { CONFIDENTIALITY_LIMIT / 2 };
 
 /// The messages that may follow the handshake (RFC 8446, sections 4.6 and 6).
@@ -211,6 +208,9 @@ impl Session {
                     plain.reserve_exact(rest);
                     plain.extend_from_slice(data);
                 }
+                (ContentType::Handshake, _) if !keys.is_tls13() => {
+                    return Err(PeerMisbehaved::TooManyRenegotiationRequests.into());
+                }
                 (
                     ContentType::Handshake,
                     update @ (message::UPDATE | message::UPDATE_WITH_REQUEST),
@@ -218,8 +218,8 @@ impl Session {
                     self.owes_update |= update == message::UPDATE_WITH_REQUEST;
                     keys.update_receiving()?;
                 }
-                (ContentType::Handshake, [message::NEW_SESSION_TICKET, ..]) if keys.is_client() => {
-                }
+                (ContentType::Handshake, [message::NEW_SESSION_TICKET, ..])
+                    if keys.takes_tickets() => {}
                 (ContentType::Alert, &[_level, description]) => match description.into() {
                     AlertDescription::CloseNotify => self.has_peer_closed = true,
                     AlertDescription::UserCanceled => {}
@@ -258,12 +258,19 @@ impl Session {
 
     /// Encrypts the front of `data` as one record, and returns how many bytes of `data` that has taken. A
     /// session takes none before the end of its handshake, after a failure, and after [`Session::close`].
+    /// A session of TLS 1.2 closes by itself once its key has protected as much as is safe.
     pub fn send(&mut self, data: &[u8]) -> usize {
         let (Phase::Established(keys), false) = (&mut self.phase, self.has_closed) else {
             return 0;
         };
         let output = &mut self.buffers.output;
-        if core::mem::take(&mut self.owes_update) || keys.sending.sequence >= RECORDS_PER_KEY {
+        if !keys.is_tls13() {
+            if keys.sending.is_worn_out() {
+                self.close();
+                return 0;
+            }
+        } else if core::mem::take(&mut self.owes_update) || keys.sending.sequence >= RECORDS_PER_KEY
+        {
             keys.sending.seal(ContentType::Handshake, message::UPDATE, output);
             if keys.update_sending().is_err() {
                 self.phase = Phase::Failed;
@@ -344,5 +351,14 @@ fn record_bytes(input: &[u8]) -> Option<usize> {
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Session")
+    }
+}
+
+#[cfg(test)]
+impl Session {
+    /// The protection of what an established session sends, and its output.
+    pub(crate) fn sending(&mut self) -> (&mut crate::records::Protection, &mut Vec<u8>) {
+        let Phase::Established(keys) = &mut self.phase else { panic!("it is not established") };
+        (&mut keys.sending, &mut self.buffers.output)
     }
 }

@@ -1,10 +1,19 @@
 //! Handshakes, records and certificates.
 
 use crypto::Random;
+use rustls::{CipherSuite, ContentType};
 
 use super::*;
 
 const NOW: u64 = 1_800_000_000;
+const TLS12_CHACHA: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
+const TLS12_AES: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256;
+const SUITES: [CipherSuite; 4] = [
+    CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
+    CipherSuite::TLS13_AES_128_GCM_SHA256,
+    TLS12_CHACHA,
+    TLS12_AES,
+];
 
 fn key(seed: u8) -> Key {
     Key::of_secret([seed; 32])
@@ -26,7 +35,7 @@ fn client(trusted: &Authority) -> Client {
 fn pass(from: &mut Session, to: &mut Session, piece: usize) -> Result<Vec<u8>, Error> {
     let mut data = Vec::new();
     loop {
-        if to.can_advance() {
+        while to.can_advance() {
             to.advance()?;
         }
         data.extend(to.plain());
@@ -45,11 +54,12 @@ fn connect(
     now: u64,
 ) -> Result<[Session; 2], Error> {
     let expected = Expected { host: host.into(), uri: uri.map(String::from) };
-    let [mut client, mut server] = [
-        client.connect(expected, now, Random::predictable(1))?,
-        server.accept(Random::predictable(2)),
-    ];
-    for _ in 0..2 {
+    shake_hands(client.connect(expected, now, Random::predictable(1))?, server)
+}
+
+fn shake_hands(mut client: Session, server: &Server) -> Result<[Session; 2], Error> {
+    let mut server = server.accept(Random::predictable(2));
+    for _ in 0..3 {
         pass(&mut server, &mut client, 7)?;
         pass(&mut client, &mut server, 7)?;
     }
@@ -57,15 +67,23 @@ fn connect(
     Ok([client, server])
 }
 
-fn pair() -> [Session; 2] {
+/// A connection of a client that offers only this suite.
+fn pair(suite: CipherSuite) -> [Session; 2] {
     let authority = Authority::new(key(1));
     let server = Server::new(identity(&authority, host("a"), &[]), vec![], &[], &[]);
-    connect(&client(&authority), &server, ("a", None), NOW).unwrap()
+    let mut provider = provider::provider();
+    provider.cipher_suites.retain(|it| it.suite() == suite);
+    let expected = Expected { host: "a".into(), uri: None };
+    let client = client(&authority).connect_with(provider, expected, NOW, Random::predictable(1));
+    shake_hands(client.unwrap(), &server).unwrap()
 }
 
 #[test]
 fn data_of_any_size_arrives_across_changes_of_keys() {
-    let [mut client, mut server] = pair();
+    SUITES.map(pair).into_iter().for_each(exchange_data);
+}
+
+fn exchange_data([mut client, mut server]: [Session; 2]) {
     let idle = server.memory_bytes();
     for (length, piece) in [(1, 1), (16_384, 999), (16_385, 99_999), (300_000, 5_000)] {
         let data = Vec::from_iter((0..length).map(|it| it as u8));
@@ -87,18 +105,45 @@ fn data_of_any_size_arrives_across_changes_of_keys() {
 
 #[test]
 fn a_record_that_was_changed_or_repeated_ends_the_connection() {
-    for at in [0, 1, 2, 5, 9, 25, 26] {
-        let [mut client, mut server] = pair();
-        client.send(b"data");
-        let mut records = client.output().repeat(2);
-        records[at] ^= u8::from(at < 26);
-        server.receive(&records);
-        assert!(server.advance().is_err() && server.send(b"reply") == 0, "{at}");
-        assert_eq!(server.plain().is_empty(), at < 26);
+    for (suite, length) in SUITES.into_iter().zip([26, 26, 25, 33]) {
+        for at in [0, 1, 2, 5, 9, length - 1, length] {
+            let [mut client, mut server] = pair(suite);
+            client.send(b"data");
+            assert!(client.output().len() == length && length <= 4 + RECORD_OVERHEAD_BYTES);
+            let mut records = client.output().repeat(2);
+            records[at] ^= u8::from(at < length);
+            server.receive(&records);
+            assert!(server.advance().is_err() && server.send(b"reply") == 0, "{suite:?} {at}");
+            assert_eq!(server.plain().is_empty(), at < length);
+        }
+        let endless = [[23, 3, 3, 255, 255].as_slice(), &[0; 70_000]].concat();
+        for record in [&endless[..], &[23, 3, 3, 0, 0], &[23, 3, 3, 0, 1, 0]] {
+            let [_, mut server] = pair(suite);
+            server.receive(record);
+            assert!(server.can_advance() && server.advance().is_err());
+        }
     }
-    let [_, mut server] = pair();
-    server.receive(&[[23, 3, 3, 255, 255].as_slice(), &[0; 70_000]].concat());
-    assert!(server.can_advance() && server.advance().is_err());
+}
+
+#[test]
+fn tls_12_takes_no_second_handshake_and_no_new_key() {
+    for message in [&[1, 0, 0, 0][..], &[24, 0, 0, 1, 1]] {
+        let [mut client, mut server] = pair(TLS12_AES);
+        let (sending, output) = client.sending();
+        sending.seal(ContentType::Handshake, message, output);
+        assert!(pass(&mut client, &mut server, 99).is_err());
+    }
+}
+
+#[test]
+fn tls_12_closes_before_a_key_of_aes_has_protected_too_much() {
+    for (suite, arrived) in [(TLS12_AES, "ab"), (TLS12_CHACHA, "abc")] {
+        let [mut client, mut server] = pair(suite);
+        server.sending().0.leave_blocks(4);
+        let sent = server.send(b"a") + server.send(b"b") + server.send(b"c");
+        assert_eq!(pass(&mut server, &mut client, 99).unwrap(), arrived.as_bytes());
+        assert_eq!((sent, client.has_peer_closed()), (arrived.len(), suite == TLS12_AES));
+    }
 }
 
 #[test]

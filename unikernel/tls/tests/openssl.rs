@@ -1,0 +1,178 @@
+//! Handshakes with the program `openssl`, and with the keys and certificates that it makes.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use crypto::Random;
+use tempfile::TempDir;
+use tls::{Certificate, Client, Error, Expected, Identity, Key, Server, Session};
+
+const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+const VERSIONS: [&str; 2] = ["-tls1_2", "-tls1_3"];
+
+/// A folder with keys and certificates. `NAME.pem` is a certificate, and `NAME.key` its key.
+struct Folder(TempDir);
+
+/// A program that ends with the test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+impl Folder {
+    fn new() -> Folder {
+        Folder(TempDir::new().unwrap())
+    }
+
+    fn openssl(&self, words: &str) -> Command {
+        let mut command = Command::new("openssl");
+        command.args(words.split_whitespace()).current_dir(self.0.path());
+        command
+    }
+
+    fn start(&self, words: &str) -> Running {
+        let mut command = self.openssl(words);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        Running(command.spawn().expect("openssl is installed"))
+    }
+
+    /// Makes a key of this kind, and a certificate with its name as the common name.
+    fn make(&self, name: &str, kind: &str, options: &str) {
+        let files = format!("-subj /O=test/CN={name} -keyout {name}.key -out {name}.pem");
+        let words = format!("req -x509 -nodes -newkey {kind} {files} {options}");
+        let output = self.openssl(&words).output().expect("openssl is installed");
+        assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Makes a certificate for a client, or for the server `a.test`.
+    fn issue(&self, name: &str, kind: &str, issuer: &str, options: &str) {
+        let leaf = "-addext basicConstraints=CA:false -addext subjectAltName=DNS:a.test";
+        self.make(name, kind, &format!("-CA {issuer}.pem -CAkey {issuer}.key {leaf} {options}"));
+    }
+
+    fn read(&self, file: &str) -> Vec<u8> {
+        std::fs::read(self.0.path().join(file)).unwrap()
+    }
+
+    fn certificate(&self, name: &str) -> Certificate {
+        Certificate::parse_all(&self.read(&format!("{name}.pem"))).unwrap().remove(0)
+    }
+
+    /// A date at which all certificates are valid.
+    fn date(&self) -> u64 {
+        self.certificate("root").validity().unwrap().start() + 3_600
+    }
+
+    fn identity(&self, name: &str) -> Identity {
+        let key = Key::parse(&self.read(&format!("{name}.key"))).unwrap();
+        assert!(self.certificate(name).has_key(&key));
+        Identity::new(&[self.certificate(name)], key)
+    }
+
+    /// A session of a server with the certificate `server`.
+    fn session(&self) -> Session {
+        Server::new(self.identity("server"), vec![], &[], &[]).accept(Random::predictable(1))
+    }
+
+    /// Lets `openssl s_client` connect with these options, and exchanges a line in each direction.
+    fn accept(&self, mut session: Session, options: &str) -> Result<Session, Error> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let to = format!("-connect {}", listener.local_addr().unwrap());
+        let checks = "-CAfile root.pem -verify_return_error -verify_hostname a.test";
+        let mut client = self.start(&format!("s_client -quiet {to} {checks} {options}"));
+        client.0.stdin.as_mut().unwrap().write_all(b"ping\n").unwrap();
+        let mut socket = listener.accept().unwrap().0;
+        assert_eq!(converse(&mut session, &mut socket, b"pong\n")?, b"ping\n");
+        let mut line = String::new();
+        BufReader::new(client.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        assert_eq!(line, "pong\n");
+        Ok(session)
+    }
+
+    /// Connects to `openssl s_server` with these options, which answers a line with its reverse.
+    fn connect(&self, identity: Option<Identity>, options: &str) -> Result<(), Error> {
+        let mut server = self.start(&format!("s_server -rev -accept 127.0.0.1:0 {options}"));
+        let mut lines = BufReader::new(server.0.stdout.as_mut().unwrap()).lines();
+        let address = lines.find_map(|it| Some(it.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
+        let mut socket = TcpStream::connect(address.expect("the server starts")).unwrap();
+        let client = Client { anchors: vec![self.certificate("root")], identity, protocols: &[] };
+        let expected = Expected { host: "a.test".into(), uri: None };
+        let mut session = client.connect(expected, self.date(), Random::predictable(1))?;
+        assert_eq!(converse(&mut session, &mut socket, b"ping\n")?, b"gnip\n");
+        Ok(())
+    }
+}
+
+/// Shakes hands, sends a line, and returns the first data of the peer.
+fn converse(session: &mut Session, socket: &mut TcpStream, line: &[u8]) -> Result<Vec<u8>, Error> {
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let (mut unsent, mut buffer, mut count) = (line, [0; 4096], 0);
+    loop {
+        session.feed(&buffer[..count])?;
+        if !unsent.is_empty() {
+            unsent = &unsent[session.send(unsent)..];
+        }
+        // A peer that has refused the handshake may be gone, and its alert is still to be read.
+        let _ = socket.write_all(session.output());
+        session.sent(session.output().len());
+        if !session.plain().is_empty() {
+            return Ok(session.plain().into());
+        }
+        count = socket.read(&mut buffer).unwrap();
+        assert!(count > 0, "the peer has closed the connection");
+    }
+}
+
+/// The authority `root`, and the certificates `server` and `client` from it, all with P-256.
+fn usual() -> Folder {
+    let folder = Folder::new();
+    folder.make("root", P256, "");
+    folder.issue("server", P256, "root", "");
+    folder.issue("client", P256, "root", "");
+    folder
+}
+
+#[test]
+fn both_versions_work_in_both_roles_with_each_cipher() {
+    let folder = usual();
+    for options in [
+        "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
+        "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256 -groups P-256",
+        "-tls1_3 -ciphersuites TLS_CHACHA20_POLY1305_SHA256",
+        "-tls1_3 -ciphersuites TLS_AES_128_GCM_SHA256 -groups P-256",
+    ] {
+        assert_eq!(folder.accept(folder.session(), options).unwrap().fingerprint(), None);
+        let server = format!("{options} -cert server.pem -key server.key");
+        folder.connect(None, &server).unwrap();
+    }
+}
+
+#[test]
+fn both_versions_have_client_certificates() {
+    let folder = usual();
+    for version in VERSIONS {
+        let options = format!("{version} -cert client.pem -key client.key");
+        let session = folder.accept(folder.session(), &options).unwrap();
+        assert_eq!(session.fingerprint(), Some(folder.certificate("client").fingerprint()));
+        let demand = "-Verify 1 -verify_return_error -CAfile root.pem";
+        let server = format!("{version} {demand} -cert server.pem -key server.key");
+        folder.connect(Some(folder.identity("client")), &server).unwrap();
+    }
+}
+
+#[test]
+fn older_versions_and_weaker_suites_are_refused() {
+    let folder = usual();
+    for options in [
+        "-tls1_1 -cipher DEFAULT@SECLEVEL=0",
+        "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256",
+        "-tls1_2 -cipher AES128-GCM-SHA256",
+    ] {
+        assert!(folder.accept(folder.session(), options).is_err(), "{options}");
+    }
+}
