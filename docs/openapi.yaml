@@ -374,7 +374,7 @@ paths:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
     put:
-      summary: Creates or replaces a certificate, from its chain and its P-256 key in PEM
+      summary: Creates or replaces a certificate, from its chain and its P-256 or P-384 key in PEM
       requestBody:
         required: true
         content:

@@ -207,6 +207,15 @@ fn put<T: Clone + Codec + PartialEq>(
 }
 
 impl Action {
+    /// What this command uses that a cluster of this version does not have, in words.
+    pub fn unsupported(&self, version: u32) -> Option<&'static str> {
+        match self {
+            _ if version >= crate::CERTIFICATES_VERSION => None,
+            Action::PutCertificate(it) if !it.has_p256_key() => Some("P-384 keys"),
+            _ => None,
+        }
+    }
+
     /// The text for the audit trail. The text is part of the replicated state, so it must never change.
     /// Hashes of passwords could be attacked, and are left out.
     fn describe(&self) -> String {

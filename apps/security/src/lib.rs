@@ -19,6 +19,8 @@ pub mod verdict;
 
 /// The version of the cluster that introduced users and TLS.
 pub const VERSION: u32 = 9;
+/// The version of the cluster that introduced what [`Action::unsupported`] names.
+pub const CERTIFICATES_VERSION: u32 = 11;
 
 pub use audit::{Anchor, Head, RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};

@@ -149,14 +149,19 @@ impl OwnCertificate {
         OwnCertificate {
             name: name.into(),
             chain,
-            sealed_key: key.seal(Self::LABEL, &certificate_key.secret(), random),
+            sealed_key: key.seal(Self::LABEL, &certificate_key.to_bytes(), random),
         }
     }
 
     /// The identity that a server shows. Returns `None` unless a generation of `key` has sealed it.
     pub fn open(&self, key: &SealingKey) -> Option<Identity> {
-        let secret = key.open(Self::LABEL, &self.sealed_key).ok()?.try_into().ok()?;
-        Some(Identity::new(&self.chain, Key::of_secret(secret)))
+        let secret = key.open(Self::LABEL, &self.sealed_key).ok()?;
+        Some(Identity::new(&self.chain, Key::from_bytes(&secret)?))
+    }
+
+    /// Whether the key is of P-256, the only kind that release 0.3.0 can open.
+    pub(crate) fn has_p256_key(&self) -> bool {
+        self.sealed_key.len() == crypto::KEY_BYTES + SealingKey::OVERHEAD_BYTES
     }
 
     /// The host names that the certificate is for.

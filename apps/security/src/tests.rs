@@ -176,3 +176,15 @@ fn the_old_master_key_is_needed_until_all_is_sealed_again() {
     assert!(state.certificates[0].open(&new).is_some() && state.revision() == revision + 1);
     assert!(state.secrets.iter().all(|it| it.open(&old).is_none()));
 }
+
+#[test]
+fn a_key_of_p384_waits_for_all_members() {
+    for (bytes, needs) in [(32, None), (48, Some("P-384 keys"))] {
+        let own = Key::from_bytes(&vec![2; bytes]).unwrap();
+        let sealed =
+            OwnCertificate::seal("a", vec![Certificate::of_user(&own)], &own, &key(), [0; 32]);
+        assert!(sealed.open(&key()).is_some());
+        let action = Action::PutCertificate(sealed);
+        assert_eq!([10, CERTIFICATES_VERSION].map(|it| action.unsupported(it)), [needs, None]);
+    }
+}

@@ -303,6 +303,11 @@ impl Node {
         &self.guard.state
     }
 
+    #[cfg(test)]
+    pub(crate) fn tls_counts(&self) -> crate::statistics::TlsCounts {
+        self.clients.counts().tls
+    }
+
     /// Number of malformed messages from peers.
     pub fn messages_refused(&self) -> u64 {
         self.replica.messages_refused()

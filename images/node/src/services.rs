@@ -47,7 +47,8 @@ pub(crate) const VERSION: u32 = {
     assert!(containers_service::VERSION >= ledger_service::VERSION);
     assert!(replica::ENCRYPTION_VERSION >= containers_service::VERSION);
     assert!(kv::machine::TYPES_VERSION >= replica::ENCRYPTION_VERSION);
-    let (mut newest, mut service) = (kv::machine::TYPES_VERSION, 0);
+    assert!(security::CERTIFICATES_VERSION >= kv::machine::TYPES_VERSION);
+    let (mut newest, mut service) = (security::CERTIFICATES_VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

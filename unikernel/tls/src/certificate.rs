@@ -5,18 +5,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 use core::ops::RangeInclusive;
-use core::time::Duration;
 
 use base::codec::record;
 use base64ct::{Base64, Encoding};
 use crypto::Digest;
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode, SliceReader};
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 
-use crate::provider::SIGNATURES;
+use crate::chain::{ChainCheck, Purpose};
 use crate::{Invalid, Key};
 
 /// An X.509 certificate in DER.
@@ -102,12 +101,13 @@ impl Certificate {
     }
 
     /// Whether `chain` leads from a client's certificate to one of the `anchors`, at this time in seconds
-    /// since 1970.
+    /// since 1970. This verifies all signatures at once, so a node uses [`Session::trust`] instead.
+    ///
+    /// [`Session::trust`]: crate::Session::trust
     pub fn is_trusted(chain: &[Certificate], anchors: &[Certificate], unix_seconds: u64) -> bool {
-        let chain = Vec::from_iter(chain.iter().map(Certificate::der));
-        chain.split_first().is_some_and(|(leaf, intermediates)| {
-            verify(leaf, intermediates, anchors, KeyUsage::client_auth(), unix_seconds).is_ok()
-        })
+        ChainCheck::new([anchors.into()].into(), Purpose::Client, unix_seconds)
+            .finish(chain)
+            .is_ok()
     }
 
     pub(crate) fn der(&self) -> CertificateDer<'_> {
@@ -115,24 +115,8 @@ impl Certificate {
     }
 }
 
-/// Checks that `leaf` leads through `intermediates` to one of the `anchors`. It checks no name.
-pub(crate) fn verify(
-    leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
-    anchors: &[Certificate],
-    usage: KeyUsage,
-    unix_seconds: u64,
-) -> Result<(), webpki::Error> {
-    let anchors = Vec::from_iter(anchors.iter().map(Certificate::der));
-    let anchors = Vec::from_iter(anchors.iter().flat_map(webpki::anchor_from_trusted_cert));
-    let time = UnixTime::since_unix_epoch(Duration::from_secs(unix_seconds));
-    let leaf = EndEntityCert::try_from(leaf)?;
-    leaf.verify_for_usage(SIGNATURES.all, &anchors, intermediates, time, usage, None, None)
-        .map(drop)
-}
-
 /// An element of a sequence.
-fn element(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
+pub(crate) fn element(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
     let mut reader = SliceReader::new(sequence.value()).ok()?;
     core::iter::from_fn(|| AnyRef::decode(&mut reader).ok()).nth(index)
 }

@@ -42,6 +42,8 @@ pub(crate) struct Keys {
     pub(crate) receiving: Protection,
     /// `None` in TLS 1.2, which has the same keys to the end.
     schedule: Option<Schedule>,
+    /// The size of the peer's certificates, of which rustls keeps a copy with the schedule.
+    pub(crate) chain_bytes: usize,
 }
 
 impl Side {
@@ -94,6 +96,8 @@ impl Side {
             Some(ProtocolVersion::TLSv1_2) => Version::Tls12,
             _ => Version::Tls13,
         };
+        let chain = self.state().peer_certificates().filter(|_| version == Version::Tls13);
+        let chain_bytes = chain.unwrap_or_default().iter().map(|it| it.len()).sum();
         let (secrets, schedule) = match self {
             Side::Server(it) => it
                 .dangerous_into_kernel_connection()
@@ -106,6 +110,7 @@ impl Side {
             sending: Protection::of(version, secrets.tx),
             receiving: Protection::of(version, secrets.rx),
             schedule: (version == Version::Tls13).then_some(schedule),
+            chain_bytes,
         })
     }
 }

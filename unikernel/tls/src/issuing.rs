@@ -12,7 +12,6 @@ use core::time::Duration;
 use crypto::Digest;
 use der::asn1::{GeneralizedTime, ObjectIdentifier, UtcTime};
 use der::{DateTime, Encode, Length};
-use rustls::pki_types::alg_id;
 
 use crate::{Certificate, Key, Name};
 
@@ -135,7 +134,7 @@ impl Authority {
         .concat();
         let hash = Digest::of(&contents);
         let serial = tagged(tag::INTEGER, &[&[SERIAL_PREFIX], &hash.0[..SERIAL_HASH_BYTES]]);
-        let algorithm = sequence(&[alg_id::ECDSA_SHA256.as_ref()]);
+        let algorithm = sequence(&[self.key.signature_id().as_ref()]);
         let to_be_signed = sequence(&[VERSION_3, &serial, &algorithm, &contents]);
         let signature = bit_string(&self.key.signature(&to_be_signed));
         Certificate(sequence(&[&to_be_signed, &algorithm, &signature]))
@@ -220,7 +219,7 @@ fn key_id(key: &Key) -> Vec<u8> {
 }
 
 fn public_key_info(key: &Key) -> Vec<u8> {
-    sequence(&[&sequence(&[alg_id::ECDSA_P256.as_ref()]), &bit_string(&key.public())])
+    sequence(&[&sequence(&[key.kind_id().as_ref()]), &bit_string(&key.public())])
 }
 
 /// Encodes a distinguished name that has only a common name.

@@ -1,56 +1,113 @@
-//! The secret keys of certificates: ECDSA with P-256 and SHA-256.
+//! The secret keys of certificates: ECDSA with P-256 and SHA-256, or with P-384 and SHA-384.
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use p256::ecdsa::signature::Signer as _;
-use p256::ecdsa::{Signature, SigningKey};
-use p256::pkcs8::{DecodePrivateKey, EncodePrivateKey};
-use rustls::pki_types::PrivateKeyDer;
+use p256::pkcs8::{DecodePrivateKey, EncodePrivateKey, ObjectIdentifier, PrivateKeyInfoRef};
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{AlgorithmIdentifier, PrivateKeyDer, alg_id};
 use rustls::{SignatureAlgorithm, SignatureScheme, sign};
+use zeroize::Zeroizing;
 
 use crate::Invalid;
 use crate::certificate::{ascii, to_pem};
+use crate::provider::note_slow_signature;
+
+/// The beginning of the identifiers of all kinds of RSA keys.
+const PKCS1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1");
+const P384_SECRET_BYTES: usize = 48;
 
 /// A secret key. Its signatures are deterministic (RFC 6979), so the same certificate can be issued again.
 #[derive(Clone)]
-pub struct Key(pub(crate) SigningKey);
+pub struct Key(Curve);
 
-impl Key {
-    /// The key of 32 secret bytes.
-    pub fn of_secret(mut secret: [u8; 32]) -> Key {
-        loop {
-            // One secret in four billion is not a valid scalar.
-            match SigningKey::from_bytes(&secret.into()) {
-                Ok(key) => return Key(key),
-                Err(_) => secret = crypto::Digest::of(&secret).0,
-            }
+#[derive(Clone)]
+enum Curve {
+    P256(p256::ecdsa::SigningKey),
+    P384(Arc<P384Key>),
+}
+
+struct P384Key {
+    secret: p384::SecretKey,
+    /// Derived at the first use. That takes as long as a signature, and a node opens all its keys at once.
+    signing: spin::Once<p384::ecdsa::SigningKey>,
+}
+
+impl P384Key {
+    fn signing(&self) -> &p384::ecdsa::SigningKey {
+        self.signing.call_once(|| (&self.secret).into())
+    }
+}
+
+/// The P-256 key of 32 secret bytes.
+pub(crate) fn p256_key(mut secret: [u8; 32]) -> p256::SecretKey {
+    loop {
+        // One secret in four billion is not a valid scalar.
+        match p256::SecretKey::from_bytes(&secret.into()) {
+            Ok(key) => return key,
+            Err(_) => secret = crypto::Digest::of(&secret).0,
         }
     }
+}
 
-    /// The secret bytes, from which [`Key::of_secret`] makes this key again.
-    pub fn secret(&self) -> [u8; 32] {
-        self.0.to_bytes().into()
+impl Key {
+    /// The P-256 key of 32 secret bytes.
+    pub fn of_secret(secret: [u8; 32]) -> Key {
+        Key::of_p256(p256_key(secret))
+    }
+
+    fn of_p256(secret: p256::SecretKey) -> Key {
+        Key(Curve::P256(secret.into()))
+    }
+
+    fn of_p384(secret: p384::SecretKey) -> Key {
+        Key(Curve::P384(Arc::new(P384Key { secret, signing: spin::Once::new() })))
+    }
+
+    /// The secret bytes: 32 for P-256, and 48 for P-384.
+    pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new(match &self.0 {
+            Curve::P256(key) => key.to_bytes().to_vec(),
+            Curve::P384(key) => key.secret.to_bytes().to_vec(),
+        })
+    }
+
+    /// The reverse of [`Key::to_bytes`]; `None` if the bytes are no key.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Key> {
+        match bytes.len() {
+            P384_SECRET_BYTES => p384::SecretKey::from_slice(bytes).ok().map(Key::of_p384),
+            _ => bytes.try_into().ok().map(Key::of_secret),
+        }
     }
 
     /// Reads the first key in PEM, as PKCS #8 or SEC 1.
     ///
     /// # Errors
-    /// If there is no key, or the first one is not an unencrypted P-256 key.
+    /// If there is no key, or the first one is not an unencrypted key of P-256 or P-384.
     pub fn parse(pem: &[u8]) -> Result<Key, Invalid> {
         let key = match PrivateKeyDer::from_pem_slice(&ascii(pem)) {
             Ok(PrivateKeyDer::Pkcs8(der)) => {
-                p256::SecretKey::from_pkcs8_der(der.secret_pkcs8_der()).ok()
+                let der = der.secret_pkcs8_der();
+                let info = PrivateKeyInfoRef::try_from(der).map_err(|_| Invalid::Key)?;
+                if info.algorithm.oid.parent() == Some(PKCS1) {
+                    return Err(Invalid::RsaKey);
+                }
+                let short = p256::SecretKey::from_pkcs8_der(der).map(Key::of_p256);
+                short.or_else(|_| p384::SecretKey::from_pkcs8_der(der).map(Key::of_p384)).ok()
             }
             Ok(PrivateKeyDer::Sec1(der)) => {
-                p256::SecretKey::from_sec1_der(der.secret_sec1_der()).ok()
+                let der = der.secret_sec1_der();
+                let short = p256::SecretKey::from_sec1_der(der).map(Key::of_p256);
+                short.or_else(|_| p384::SecretKey::from_sec1_der(der).map(Key::of_p384)).ok()
             }
+            Ok(PrivateKeyDer::Pkcs1(_)) => return Err(Invalid::RsaKey),
             _ => None,
         };
-        key.map(|key| Key(key.into())).ok_or(Invalid::Key)
+        key.ok_or(Invalid::Key)
     }
 
     /// The key in PEM, as PKCS #8.
@@ -58,19 +115,52 @@ impl Key {
     /// # Panics
     /// Never: every key can be encoded.
     pub fn to_pem(&self) -> String {
-        let der = p256::SecretKey::from(&self.0).to_pkcs8_der().expect("a key can be encoded");
-        to_pem("PRIVATE KEY", der.as_bytes())
+        let der = match &self.0 {
+            Curve::P256(key) => p256::SecretKey::from(key).to_pkcs8_der(),
+            Curve::P384(key) => key.secret.to_pkcs8_der(),
+        };
+        to_pem("PRIVATE KEY", der.expect("a key can be encoded").as_bytes())
     }
 
     /// The public key, uncompressed.
     pub(crate) fn public(&self) -> Vec<u8> {
-        self.0.verifying_key().to_sec1_point(false).as_bytes().into()
+        match &self.0 {
+            Curve::P256(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
+            Curve::P384(key) => {
+                key.signing().verifying_key().to_sec1_point(false).as_bytes().into()
+            }
+        }
+    }
+
+    /// How a certificate names the kind of this key.
+    pub(crate) fn kind_id(&self) -> AlgorithmIdentifier {
+        match self.0 {
+            Curve::P256(_) => alg_id::ECDSA_P256,
+            Curve::P384(_) => alg_id::ECDSA_P384,
+        }
+    }
+
+    /// How a certificate names the signatures of this key.
+    pub(crate) fn signature_id(&self) -> AlgorithmIdentifier {
+        match self.0 {
+            Curve::P256(_) => alg_id::ECDSA_SHA256,
+            Curve::P384(_) => alg_id::ECDSA_SHA384,
+        }
     }
 
     /// Signs a message, and returns the signature in DER.
     pub(crate) fn signature(&self, message: &[u8]) -> Vec<u8> {
-        let signature: Signature = self.0.sign(message);
-        signature.to_der().as_bytes().into()
+        match &self.0 {
+            Curve::P256(key) => {
+                let signature: p256::ecdsa::Signature = key.sign(message);
+                signature.to_der().as_bytes().into()
+            }
+            Curve::P384(key) => {
+                note_slow_signature();
+                let signature: p384::ecdsa::Signature = key.signing().sign(message);
+                signature.to_der().as_bytes().into()
+            }
+        }
     }
 }
 
@@ -90,7 +180,10 @@ impl sign::Signer for Key {
     }
 
     fn scheme(&self) -> SignatureScheme {
-        SignatureScheme::ECDSA_NISTP256_SHA256
+        match self.0 {
+            Curve::P256(_) => SignatureScheme::ECDSA_NISTP256_SHA256,
+            Curve::P384(_) => SignatureScheme::ECDSA_NISTP384_SHA384,
+        }
     }
 }
 

@@ -1,14 +1,18 @@
 //! TLS 1.3 and 1.2 without I/O, and the certificates for it.
 //!
-//! This is the only crate that knows rustls, which does the handshakes. Certificates have P-256 keys, because
-//! browsers refuse Ed25519 and RSA would block a node. There is no resumption, no early data
+//! This is the only crate that knows rustls, which does the handshakes. There is no resumption, no early data
 //! and no renegotiation.
+//!
+//! Issued certificates have P-256 keys, because browsers refuse Ed25519. Other secret keys may be of P-384.
+//! RSA is only verified: to sign with it takes as long as the interval between heartbeats, or longer, and no
+//! library can do that in slices.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
 mod certificate;
+mod chain;
 mod handshake;
 mod issuing;
 mod key;
@@ -16,10 +20,12 @@ mod provider;
 mod records;
 mod roles;
 mod session;
+mod signatures;
 #[cfg(test)]
 mod tests;
 
 pub use certificate::{Certificate, Name};
+pub use chain::Voucher;
 pub use issuing::Authority;
 pub use key::Key;
 pub use roles::{Client, Expected, Identity, Server};
@@ -60,10 +66,17 @@ pub enum Invalid {
     Certificate,
     /// There is no key, or one of another kind.
     #[error(
-        "expected an unencrypted P-256 key in PEM; \
+        "expected an unencrypted P-256 or P-384 key in PEM; \
          'openssl ecparam -genkey -name prime256v1' makes one, and certbot does by default"
     )]
     Key,
+    /// The key is one of RSA.
+    #[error(
+        "nodes do not sign with RSA keys, because that would delay their heartbeats; \
+         ask your authority, which may use RSA itself, to certify a P-256 or P-384 key \
+         ('openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256' makes the request)"
+    )]
+    RsaKey,
     /// The key does not belong to the certificate.
     #[error("the key does not belong to the first certificate")]
     Mismatch,

@@ -5,75 +5,95 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crypto::{DIGEST_BYTES, Digest, Hasher, KEY_BYTES, Random};
-use p256::ecdsa::signature::Verifier;
-use p256::ecdsa::{Signature, VerifyingKey};
+use p256::elliptic_curve::sec1::ToSec1Point;
 use rustls::crypto::tls12::PrfUsingHmac;
 use rustls::crypto::tls13::HkdfUsingHmac;
 use rustls::crypto::{
     ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyExchangeAlgorithm,
-    KeyProvider, SecureRandom, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms, hash,
-    hmac,
+    KeyProvider, SecureRandom, SharedSecret, SupportedKxGroup, hash, hmac,
 };
-use rustls::pki_types::{
-    AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, UnixTime,
-    alg_id,
-};
+use rustls::pki_types::{PrivateKeyDer, UnixTime};
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
     Tls12CipherSuite, Tls13CipherSuite, sign,
 };
 
-use crate::Key;
+use crate::key::p256_key;
 use crate::records::{Algorithm, CONFIDENTIALITY_LIMIT};
+use crate::signatures::SIGNATURES;
 
 /// The first byte of an uncompressed point (SEC 1), the only form that TLS 1.3 allows.
 const UNCOMPRESSED_POINT: u8 = 4;
 
+/// What a step of a handshake shares with the algorithms, which rustls wants to be static.
+struct Shared {
+    random: Option<Random>,
+    has_slow_signature: bool,
+}
+
+impl Shared {
+    const NOTHING: Shared = Shared { random: None, has_slow_signature: false };
+}
+
 /// Runs a step of a handshake. rustls wants one static generator, while each node of a simulation must have
 /// its own. So a handshake lends its generator for the time of a call.
 pub(crate) fn with_random<T>(random: &mut Random, step: impl FnOnce() -> T) -> T {
-    with_lent(|lent| *lent = Some(random.fork()));
+    with_shared(|it| it.random = Some(random.fork()));
     let result = step();
-    with_lent(|lent| *lent = None);
+    with_shared(|it| it.random = None);
     result
 }
 
 fn draw() -> Result<[u8; KEY_BYTES], GetRandomFailed> {
-    with_lent(|lent| lent.as_mut().map(Random::bytes)).ok_or(GetRandomFailed)
+    with_shared(|it| it.random.as_mut().map(Random::bytes)).ok_or(GetRandomFailed)
 }
 
-/// Gives access to the lent generator. On a host, many threads shake hands at once, and none may wait
-/// for one that has been preempted.
+/// Notes that a signature of P-384 or RSA is made or verified.
+pub(crate) fn note_slow_signature() {
+    with_shared(|it| it.has_slow_signature = true);
+}
+
+/// Whether [`note_slow_signature`] was called since the last call of this function.
+pub(crate) fn take_slow_signature() -> bool {
+    with_shared(|it| core::mem::take(&mut it.has_slow_signature))
+}
+
+/// On a host, many threads shake hands at once, and none may wait for one that has been preempted.
 #[cfg(unix)]
-fn with_lent<T>(action: impl FnOnce(&mut Option<Random>) -> T) -> T {
+fn with_shared<T>(action: impl FnOnce(&mut Shared) -> T) -> T {
     extern crate std;
     use core::cell::RefCell;
 
-    std::thread_local!(static LENT: RefCell<Option<Random>> = const { RefCell::new(None) });
-    LENT.with_borrow_mut(action)
+    std::thread_local!(static SHARED: RefCell<Shared> = const { RefCell::new(Shared::NOTHING) });
+    SHARED.with_borrow_mut(action)
 }
 
-/// Gives access to the lent generator. A node has one thread, so the lock is never contended.
+/// A node has one thread, so the lock is never contended.
 #[cfg(not(unix))]
-fn with_lent<T>(action: impl FnOnce(&mut Option<Random>) -> T) -> T {
-    static LENT: spin::Mutex<Option<Random>> = spin::Mutex::new(None);
-    action(&mut LENT.lock())
+fn with_shared<T>(action: impl FnOnce(&mut Shared) -> T) -> T {
+    static SHARED: spin::Mutex<Shared> = spin::Mutex::new(Shared::NOTHING);
+    action(&mut SHARED.lock())
 }
 
 /// The algorithms, in the order of preference. ChaCha20 comes first: without AES instructions it is three
 /// times as fast. RFC 8446 requires AES-128-GCM and P-256. TLS 1.2 has the same ciphers, and always an
-/// ephemeral key exchange.
+/// ephemeral key exchange. Only a client uses the suites with RSA.
 pub(crate) fn provider() -> CryptoProvider {
     use Algorithm::{Aes, ChaCha};
-    const ECDSA: &[SignatureScheme] = &[SignatureScheme::ECDSA_NISTP256_SHA256];
+    const ECDSA: &[SignatureScheme] =
+        &[SignatureScheme::ECDSA_NISTP256_SHA256, SignatureScheme::ECDSA_NISTP384_SHA384];
+    const RSA: &[SignatureScheme] =
+        &[SignatureScheme::RSA_PSS_SHA256, SignatureScheme::RSA_PKCS1_SHA256];
     static TLS13: [Tls13CipherSuite; 2] = [
         tls13(CipherSuite::TLS13_CHACHA20_POLY1305_SHA256, &ChaCha),
         tls13(CipherSuite::TLS13_AES_128_GCM_SHA256, &Aes),
     ];
-    static TLS12: [Tls12CipherSuite; 2] = [
+    static TLS12: [Tls12CipherSuite; 4] = [
         tls12(CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, &ChaCha, ECDSA),
         tls12(CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, &Aes, ECDSA),
+        tls12(CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, &ChaCha, RSA),
+        tls12(CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, &Aes, RSA),
     ];
     let older = TLS12.iter().map(SupportedCipherSuite::Tls12);
     CryptoProvider {
@@ -221,8 +241,8 @@ impl SupportedKxGroup for Group {
         let (secret, public) = match self {
             Group::X25519 => (secret, crypto::public_key(secret).into()),
             Group::P256 => {
-                let key = Key::of_secret(secret);
-                (key.secret(), key.public())
+                let key = p256_key(secret);
+                (key.to_bytes().into(), key.public_key().to_sec1_point(false).as_bytes().into())
             }
         };
         Ok(Box::new(Exchange { group: *self, secret, public }))
@@ -267,36 +287,6 @@ impl ActiveKeyExchange for Exchange {
 
     fn group(&self) -> NamedGroup {
         self.group.name()
-    }
-}
-
-pub(crate) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
-    all: &[&Ecdsa],
-    mapping: &[(SignatureScheme::ECDSA_NISTP256_SHA256, &[&Ecdsa])],
-};
-
-#[derive(Debug)]
-struct Ecdsa;
-
-impl SignatureVerificationAlgorithm for Ecdsa {
-    fn verify_signature(
-        &self,
-        key: &[u8],
-        message: &[u8],
-        signature: &[u8],
-    ) -> Result<(), InvalidSignature> {
-        let verify = || {
-            VerifyingKey::from_sec1_bytes(key)?.verify(message, &Signature::from_der(signature)?)
-        };
-        verify().map_err(|_| InvalidSignature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        alg_id::ECDSA_P256
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        alg_id::ECDSA_SHA256
     }
 }
 

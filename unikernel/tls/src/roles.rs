@@ -18,10 +18,11 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::certificate::verify;
+use crate::chain::{ChainCheck, Purpose};
 use crate::handshake::Side;
 use crate::issuing::{USER_NAME, distinguished_name};
-use crate::provider::{Environment, SIGNATURES, provider, with_random};
+use crate::provider::{Environment, provider, with_random};
+use crate::signatures::SIGNATURES;
 use crate::{Certificate, Error, Key, Name, Session};
 
 /// A secret key with its chain of certificates, which a server or a client shows to its peer.
@@ -78,7 +79,8 @@ impl Name {
 }
 
 /// Accepts connections. The server asks each client for a certificate, but only checks that the client has
-/// the certificate's key. Whether to trust the certificate is for the caller to decide.
+/// the certificate's key. Whether to trust the certificate is for the caller to decide, perhaps with
+/// [`Session::trust`].
 #[derive(Clone)]
 pub struct Server(Arc<ServerConfig>);
 
@@ -119,7 +121,7 @@ impl Server {
     /// Never: the configuration is valid.
     pub fn accept(&self, random: Random) -> Session {
         let connection = UnbufferedServerConnection::new(self.0.clone()).expect("it is valid");
-        Session::new(Side::Server(connection), random)
+        Session::new(Side::Server(connection), None, random)
     }
 }
 
@@ -173,7 +175,9 @@ impl Client {
     ) -> Result<Session, Error> {
         let name = ServerName::try_from(server.host)
             .map_err(|_| Error(rustls::Error::UnsupportedNameType))?;
-        let trust = Trust { anchors: self.anchors.clone(), uri: server.uri, unix_seconds };
+        let check =
+            ChainCheck::new([self.anchors[..].into()].into(), Purpose::Server, unix_seconds);
+        let trust = Trust { check: check.clone(), uri: server.uri };
         let builder = ClientConfig::builder_with_details(provider.into(), Arc::new(Environment))
             .with_safe_default_protocol_versions()
             .map_err(Error)?
@@ -188,7 +192,7 @@ impl Client {
         config.enable_secret_extraction = true;
         let connection =
             with_random(&mut random, || UnbufferedClientConnection::new(Arc::new(config), name));
-        Ok(Session::new(Side::Client(connection.map_err(Error)?), random))
+        Ok(Session::new(Side::Client(connection.map_err(Error)?), Some(check), random))
     }
 }
 
@@ -250,12 +254,12 @@ impl ClientCertVerifier for AnyClient {
     check_signatures!();
 }
 
-/// Checks the certificate of a server: its issuer, its dates, and its name or URI.
+/// Checks the certificate of a server: its issuer, its dates, and its name or URI. The session verifies the
+/// signatures of the chain in further steps, before it sends or takes any data.
 #[derive(Debug)]
 struct Trust {
-    anchors: Vec<Certificate>,
+    check: ChainCheck,
     uri: Option<String>,
-    unix_seconds: u64,
 }
 
 impl ServerCertVerifier for Trust {
@@ -267,14 +271,8 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         _: UnixTime,
     ) -> Checked<ServerCertVerified> {
-        let usage = webpki::KeyUsage::server_auth();
-        verify(leaf, intermediates, &self.anchors, usage, self.unix_seconds).map_err(|error| {
-            match error {
-                webpki::Error::CertExpired { .. } => CertificateError::Expired,
-                webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
-                _ => CertificateError::UnknownIssuer,
-            }
-        })?;
+        let chain = [leaf].into_iter().chain(intermediates).map(|it| Certificate(it.to_vec()));
+        self.check.preview(&Vec::from_iter(chain))?;
         let is_meant = webpki::EndEntityCert::try_from(leaf).is_ok_and(|it| match &self.uri {
             Some(uri) => it.valid_uri_names().eq([uri]),
             None => it.verify_is_valid_for_subject_name(host).is_ok(),

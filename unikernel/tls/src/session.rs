@@ -1,13 +1,16 @@
 //! A connection: the peer's bytes in, and its data out; own data in, and bytes for the peer out.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use crypto::{Digest, Random};
 use rustls::{AlertDescription, ContentType, InvalidMessage, PeerMisbehaved};
 
+use crate::chain::{ChainCheck, Purpose, Voucher};
 use crate::handshake::{Keys, Side};
+use crate::provider::take_slow_signature;
 use crate::records::{CONFIDENTIALITY_LIMIT, CONTENT_MAX_BYTES, HEADER_BYTES};
 use crate::{Certificate, Error};
 
@@ -51,10 +54,21 @@ struct Handshake {
     side: Side,
     /// The generator that is lent to rustls for each step.
     random: Random,
+    /// What the peer's certificates are checked against at the end. A client always has this.
+    check: Option<ChainCheck>,
+}
+
+/// A connection at the end of its handshake, while the peer's certificates are checked.
+struct Checking {
+    keys: Box<Keys>,
+    check: ChainCheck,
+    /// The last messages of the handshake, which may have a client's certificate.
+    withheld: Vec<u8>,
 }
 
 enum Phase {
     Handshake(Box<Handshake>),
+    Checking(Box<Checking>),
     Established(Box<Keys>),
     Failed,
 }
@@ -72,6 +86,10 @@ pub struct Session {
     peer: Vec<Certificate>,
     /// The fingerprint of the peer's own certificate.
     fingerprint: Option<Digest>,
+    /// In a server: the result of the check of the client's certificates, if there was one.
+    verdict: Option<Box<Result<Voucher, Error>>>,
+    /// Whether the last step of the handshake had a signature of P-384 or RSA.
+    was_slow: bool,
     /// Whether a client has yet to send its first message.
     must_begin: bool,
     /// Whether the peer has asked for new keys. Many such requests get one answer.
@@ -81,25 +99,49 @@ pub struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(side: Side, random: Random) -> Session {
+    pub(crate) fn new(side: Side, check: Option<ChainCheck>, random: Random) -> Session {
         Session {
             must_begin: matches!(side, Side::Client(_)),
-            phase: Phase::Handshake(Box::new(Handshake { side, random })),
+            phase: Phase::Handshake(Box::new(Handshake { side, random, check })),
             buffers: Buffers::default(),
             seen: 0,
             consumed: 0,
             peer: Vec::new(),
             fingerprint: None,
+            verdict: None,
+            was_slow: false,
             owes_update: false,
             has_peer_closed: false,
             has_closed: false,
         }
     }
 
+    /// Lets a server check the certificate of its client against these lists of authorities, at this time in
+    /// seconds since 1970. The handshake takes a further step for each signature, and succeeds even if no
+    /// authority vouches: see [`Session::voucher`].
+    pub fn trust(&mut self, anchors: Vec<Arc<[Certificate]>>, unix_seconds: u64) {
+        if let Phase::Handshake(handshake) = &mut self.phase {
+            handshake.check.get_or_insert(ChainCheck::new(anchors, Purpose::Client, unix_seconds));
+        }
+    }
+
+    /// What an authority of [`Session::trust`] says about the client, or why none vouches for it. Returns
+    /// `None` if no certificate was checked.
+    #[inline]
+    pub fn voucher(&self) -> Option<&Result<Voucher, Error>> {
+        self.verdict.as_deref()
+    }
+
+    /// Whether the last step of the handshake has made or verified a signature of P-384 or RSA, which takes
+    /// up to four times as long as one of P-256.
+    pub fn was_slow(&self) -> bool {
+        self.was_slow
+    }
+
     /// Whether the handshake is in progress. If so, [`Session::advance`] may take milliseconds.
     #[inline]
     pub fn is_handshaking(&self) -> bool {
-        matches!(self.phase, Phase::Handshake(_))
+        matches!(self.phase, Phase::Handshake(_) | Phase::Checking(_))
     }
 
     /// Takes bytes from the peer, and returns how many. It takes none while there is data to read.
@@ -137,6 +179,7 @@ impl Session {
     pub fn can_advance(&self) -> bool {
         let input = &self.buffers.input;
         self.must_begin
+            || matches!(self.phase, Phase::Checking(_))
             || record_bytes(&input[self.seen..]).is_some()
             || input.len() == INPUT_MAX_BYTES
     }
@@ -153,10 +196,11 @@ impl Session {
     pub fn advance(&mut self) -> Result<(), Error> {
         self.must_begin = false;
         let result = match self.is_handshaking() {
-            true => self.advance_handshake(),
+            true => self.step(),
             false => self.decrypt(),
         };
-        let is_stuck = self.buffers.input.len() == INPUT_MAX_BYTES;
+        let is_stuck = self.buffers.input.len() == INPUT_MAX_BYTES
+            && !matches!(self.phase, Phase::Checking(_));
         let result =
             result.and(if is_stuck { Err(rustls::Error::PeerSentOversizedRecord) } else { Ok(()) });
         if result.is_err() || self.has_peer_closed || self.buffers.input.is_empty() {
@@ -169,14 +213,22 @@ impl Session {
         result.map_err(Error)
     }
 
-    fn advance_handshake(&mut self) -> Result<(), rustls::Error> {
-        let Phase::Handshake(mut handshake) = core::mem::replace(&mut self.phase, Phase::Failed)
-        else {
-            return Ok(());
+    /// Runs a step of the handshake.
+    fn step(&mut self) -> Result<(), rustls::Error> {
+        take_slow_signature();
+        let result = match core::mem::replace(&mut self.phase, Phase::Failed) {
+            Phase::Handshake(handshake) => self.advance_handshake(handshake),
+            Phase::Checking(checking) => self.advance_check(checking),
+            Phase::Established(_) | Phase::Failed => unreachable!("the handshake is in progress"),
         };
+        self.was_slow = take_slow_signature();
+        result
+    }
+
+    fn advance_handshake(&mut self, mut handshake: Box<Handshake>) -> Result<(), rustls::Error> {
         // What follows the handshake is kept from rustls, which might be left with half of a message.
         loop {
-            let Handshake { side, random } = &mut *handshake;
+            let Handshake { side, random, .. } = &mut *handshake;
             let next = record_bytes(&self.buffers.input[self.seen..]);
             let later = self.buffers.input.split_off(self.seen + next.unwrap_or(0));
             let is_over = side.advance(&mut self.buffers, random)?;
@@ -192,7 +244,31 @@ impl Session {
         self.buffers.input.drain(..core::mem::take(&mut self.seen));
         self.peer = handshake.side.peer();
         self.fingerprint = self.peer.first().map(Certificate::fingerprint);
-        self.phase = Phase::Established(Box::new(handshake.side.into_keys()?));
+        let keys = Box::new(handshake.side.into_keys()?);
+        let is_due = |it: &ChainCheck| it.purpose == Purpose::Server || !self.peer.is_empty();
+        self.phase = match handshake.check.filter(is_due) {
+            Some(check) => {
+                let withheld = core::mem::take(&mut self.buffers.output);
+                Phase::Checking(Box::new(Checking { keys, check, withheld }))
+            }
+            None => Phase::Established(keys),
+        };
+        self.decrypt()
+    }
+
+    fn advance_check(&mut self, mut checking: Box<Checking>) -> Result<(), rustls::Error> {
+        let Some(verdict) = checking.check.step(&self.peer) else {
+            self.phase = Phase::Checking(checking);
+            return Ok(());
+        };
+        match checking.check.purpose {
+            Purpose::Server => _ = verdict?,
+            Purpose::Client => {
+                self.verdict = Some(Box::new(verdict.map_err(|it| Error(it.into()))))
+            }
+        }
+        self.buffers.output = checking.withheld;
+        self.phase = Phase::Established(checking.keys);
         self.decrypt()
     }
 
@@ -325,13 +401,15 @@ impl Session {
     /// The approximate memory of the session, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let Buffers { input, plain, output } = &self.buffers;
-        let state = match self.phase {
+        let state = match &self.phase {
             Phase::Handshake(_) => size_of::<Side>() + HANDSHAKE_BYTES,
-            Phase::Established(_) => size_of::<Keys>() + SCHEDULE_BYTES,
+            Phase::Checking(it) => HANDSHAKE_BYTES + it.keys.chain_bytes + it.withheld.capacity(),
+            Phase::Established(keys) => size_of::<Keys>() + SCHEDULE_BYTES + keys.chain_bytes,
             Phase::Failed => 0,
         };
         let peer: usize = self.peer.iter().map(|it| it.0.len()).sum();
         size_of::<Session>()
+            + self.verdict.as_deref().map_or(0, size_of_val)
             + state
             + peer
             + input.capacity()

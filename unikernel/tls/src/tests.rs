@@ -178,6 +178,68 @@ fn a_client_checks_issuer_name_and_date() {
 }
 
 #[test]
+fn a_client_shows_nothing_to_a_server_whose_certificate_is_forged() {
+    let authority = Authority::new(key(1));
+    let mut forged = authority.issue(&key(9), &[host("a")], &(NOW..=NOW));
+    *forged.0.last_mut().unwrap() ^= 1;
+    let mut server = Server::new(Identity::new(&[forged], key(9)), vec![], &[], &[])
+        .accept(Random::predictable(2));
+    let client =
+        Client { identity: Some(identity(&authority, host("b"), &[])), ..client(&authority) };
+    let expected = Expected { host: "a".into(), uri: None };
+    let mut client = client.connect(expected, NOW, Random::predictable(1)).unwrap();
+    client.advance().unwrap();
+    pass(&mut client, &mut server, 9_999).unwrap();
+    client.receive(server.output());
+    client.advance().unwrap();
+    assert!(client.is_handshaking() && client.send(b"secret") == 0);
+    assert!(client.advance().unwrap_err().is_distrust());
+    assert!(client.output().is_empty() && client.send(b"secret") == 0);
+}
+
+#[test]
+fn data_waits_while_the_certificate_of_a_client_is_checked() {
+    let [root, issuer] = [1, 2].map(|seed| Authority::new(key(seed)));
+    let own = identity(&issuer, host("b"), &[root.endorse(&issuer)]);
+    let mut server = Server::new(identity(&root, host("a"), &[]), vec![], &[], &[])
+        .accept(Random::predictable(2));
+    server.trust(vec![[root.certificate()].into()], NOW);
+    let client = Client { identity: Some(own), ..client(&root) };
+    let expected = Expected { host: "a".into(), uri: None };
+    let mut client = client.connect(expected, NOW, Random::predictable(1)).unwrap();
+    client.advance().unwrap();
+    pass(&mut client, &mut server, 9_999).unwrap();
+    pass(&mut server, &mut client, 9_999).unwrap();
+    let sent: usize = (0..3).map(|_| client.send(&[7; 16_384])).sum();
+    for _ in 0..3 {
+        assert!(server.is_handshaking() && server.plain().is_empty());
+        let count = server.receive(client.output());
+        client.sent(count);
+        server.advance().unwrap();
+        assert!(!server.was_slow());
+    }
+    let authority = server.voucher().cloned().unwrap().unwrap().authority;
+    assert_eq!(authority, root.certificate().fingerprint());
+    assert_eq!(pass(&mut client, &mut server, 99_999).unwrap().len(), sent);
+}
+
+#[test]
+fn a_key_of_p384_is_stored_and_issues() {
+    let long = Key::from_bytes(&[1; 48]).unwrap();
+    for key in [&long, &key(1)] {
+        let copies = [Key::from_bytes(&key.to_bytes()), Key::parse(key.to_pem().as_bytes()).ok()];
+        assert!(copies.iter().all(|it| Certificate::of_user(key).has_key(it.as_ref().unwrap())));
+    }
+    assert!(
+        [&[0; 48][..], &[0xff; 48], &[1; 47], &[]].iter().all(|it| Key::from_bytes(it).is_none())
+    );
+    let authority = Authority::new(long);
+    let server = Server::new(identity(&authority, host("a"), &[]), vec![], &[], &[]);
+    let [client, server] = connect(&client(&authority), &server, ("a", None), NOW).unwrap();
+    assert!(client.was_slow() && !server.was_slow());
+}
+
+#[test]
 fn a_client_must_have_the_key_of_its_certificate() {
     let authority = Authority::new(key(1));
     let certificate = Certificate::of_user(&key(4));

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crypto::Random;
 use tempfile::TempDir;
-use tls::{Certificate, Client, Error, Expected, Identity, Key, Server, Session};
+use tls::{Certificate, Client, Error, Expected, Identity, Invalid, Key, Server, Session};
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
 const VERSIONS: [&str; 2] = ["-tls1_2", "-tls1_3"];
 
 /// A folder with keys and certificates. `NAME.pem` is a certificate, and `NAME.key` its key.
@@ -74,9 +75,12 @@ impl Folder {
         Identity::new(&[self.certificate(name)], key)
     }
 
-    /// A session of a server with the certificate `server`.
+    /// A session of a server with the certificate `server`, which trusts `root`.
     fn session(&self) -> Session {
-        Server::new(self.identity("server"), vec![], &[], &[]).accept(Random::predictable(1))
+        let server = Server::new(self.identity("server"), vec![], &[], &[]);
+        let mut session = server.accept(Random::predictable(1));
+        session.trust(vec![[self.certificate("root")].into()], self.date());
+        session
     }
 
     /// Lets `openssl s_client` connect with these options, and exchanges a line in each direction.
@@ -174,5 +178,83 @@ fn older_versions_and_weaker_suites_are_refused() {
         "-tls1_2 -cipher AES128-GCM-SHA256",
     ] {
         assert!(folder.accept(folder.session(), options).is_err(), "{options}");
+    }
+}
+
+#[test]
+fn clients_and_servers_may_have_rsa_or_p384() {
+    let folder = usual();
+    for (kind, schemes) in [
+        (P384, &["ECDSA+SHA384"][..]),
+        ("rsa:2048", &["rsa_pss_rsae_sha256", "rsa_pss_rsae_sha384", "rsa_pss_rsae_sha512"]),
+        ("rsa:4096", &["rsa_pss_rsae_sha256"]),
+    ] {
+        folder.issue("peer", kind, "root", "");
+        for (version, scheme) in VERSIONS.iter().flat_map(|it| schemes.iter().map(move |s| (it, s)))
+        {
+            let own = format!("{version} -cert peer.pem -key peer.key");
+            let client = format!("{own} -client_sigalgs {scheme}");
+            let session = folder.accept(folder.session(), &client).unwrap();
+            assert!(matches!(session.voucher(), Some(Ok(_))), "{kind} {client}");
+            // In TLS 1.2, a server needs the curve of its key among the client's key exchanges.
+            if (kind, *version) != (P384, "-tls1_2") {
+                folder.connect(None, &format!("{own} -sigalgs {scheme}")).unwrap();
+            }
+        }
+    }
+    for scheme in ["RSA+SHA256", "RSA+SHA384", "RSA+SHA512"] {
+        let own = "-tls1_2 -cert peer.pem -key peer.key";
+        let session = folder.accept(folder.session(), &format!("{own} -client_sigalgs {scheme}"));
+        assert!(matches!(session.unwrap().voucher(), Some(Ok(_))), "{scheme}");
+        folder.connect(None, &format!("{own} -sigalgs {scheme}")).unwrap();
+    }
+}
+
+#[test]
+fn authorities_may_sign_with_rsa_or_p384_and_any_sha2() {
+    let folder = Folder::new();
+    let pss = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest";
+    for (kind, paddings) in [(P256, &[""][..]), (P384, &[""]), ("rsa:3072", &["", pss])] {
+        folder.make("root", kind, "");
+        let root = [folder.certificate("root")];
+        for (padding, hash) in paddings.iter().flat_map(|it| [1, 256, 384, 512].map(|h| (it, h))) {
+            folder.issue("client", P256, "root", &format!("-sha{hash} {padding}"));
+            let mut chain = [folder.certificate("client")];
+            let is_trusted = Certificate::is_trusted(&chain, &root, folder.date());
+            assert_eq!(is_trusted, hash != 1, "{kind} {padding} SHA-{hash}");
+            *chain[0].0.last_mut().unwrap() ^= 1;
+            assert!(!Certificate::is_trusted(&chain, &root, folder.date()));
+        }
+    }
+}
+
+#[test]
+fn a_short_key_of_rsa_is_refused() {
+    let folder = usual();
+    folder.issue("peer", "rsa:1024", "root", "");
+    for version in VERSIONS {
+        let own = format!("{version} -cipher DEFAULT@SECLEVEL=0 -cert peer.pem -key peer.key");
+        assert!(folder.accept(folder.session(), &own).unwrap_err().is_distrust());
+        assert!(folder.connect(None, &own).unwrap_err().is_distrust());
+    }
+}
+
+#[test]
+fn an_own_key_may_be_of_p384_but_not_of_rsa() {
+    let folder = usual();
+    let traditional =
+        || folder.openssl("pkey -traditional -in server.key").output().unwrap().stdout;
+    folder.issue("server", P384, "root", "");
+    assert!(folder.certificate("server").has_key(&Key::parse(&traditional()).unwrap()));
+    for version in VERSIONS {
+        folder.accept(folder.session(), version).unwrap();
+    }
+    for (kind, error) in
+        [("rsa:2048", Invalid::RsaKey), ("ec -pkeyopt ec_paramgen_curve:P-521", Invalid::Key)]
+    {
+        folder.issue("server", kind, "root", "");
+        for pem in [folder.read("server.key"), traditional()] {
+            assert_eq!(Key::parse(&pem).unwrap_err(), error);
+        }
     }
 }

@@ -19,7 +19,7 @@ use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::statistics::TlsCounts;
 use crate::web::transport_of;
 
-/// How many steps of handshakes one iteration of the event loop runs.
+/// How many steps of handshakes one iteration of the event loop runs. A slow step is the last one.
 const STEPS_PER_TURN: usize = 2;
 /// How long the deferred handshakes wait for the next turn.
 const NEXT_TURN: Duration = Duration::from_micros(100);
@@ -256,7 +256,7 @@ impl Clients {
                     return false;
                 }
                 Need::Session => self.start_session(socket, now),
-                Need::Handshake => self.shake_hands(socket, kv, now),
+                Need::Handshake => self.shake_hands(socket, kv),
             };
             let Some(stack) = step.and(stack_mut(&mut self.stacks, nic)) else { return false };
             need = stack.prepare(id);
@@ -267,7 +267,7 @@ impl Clients {
     fn start_session(&mut self, socket: ConnectionKey, now: Instant) -> Option<()> {
         let ConnectionKey { nic, id } = socket;
         let encryption = &mut self.encryption;
-        encryption.renew(now);
+        let date = encryption.renew(now);
         let client_hello = encryption.identities.client_hellos.remove(&socket);
         // The step counts only for a service, for which it may have to issue a certificate.
         encryption.turn.steps -= usize::from(client_hello.is_none());
@@ -275,7 +275,7 @@ impl Clients {
             Some(it) => encryption
                 .issuer
                 .as_mut()
-                .and_then(|issuer| encryption.identities.accept(socket, it, issuer)),
+                .and_then(|issuer| encryption.identities.accept(socket, it, issuer, date)),
             None => encryption.accept(&self.stacks),
         };
         let stack = stack_mut(&mut self.stacks, nic)?;
@@ -307,16 +307,15 @@ impl Clients {
 
     /// Runs one step of a handshake, and tells the owner if that was the last. Returns `None` after a
     /// failure.
-    fn shake_hands(
-        &mut self,
-        socket: ConnectionKey,
-        kv: &mut KvService,
-        now: Instant,
-    ) -> Option<()> {
+    fn shake_hands(&mut self, socket: ConnectionKey, kv: &mut KvService) -> Option<()> {
         let ConnectionKey { nic, id } = socket;
         let stack = stack_mut(&mut self.stacks, nic)?;
         let was_shaking = stack.session(id)?.is_handshaking();
-        if stack.shake_hands(id).is_err() {
+        let result = stack.shake_hands(id);
+        if was_shaking && stack.session(id).is_some_and(Session::was_slow) {
+            self.encryption.turn.steps += STEPS_PER_TURN;
+        }
+        if result.is_err() {
             self.encryption.counts.failed += 1;
             if matches!(self.connections.get(&socket)?, Client::Service { is_outgoing: true, .. }) {
                 stack.abort(id);
@@ -337,9 +336,9 @@ impl Clients {
                 }
                 Client::Service { .. } => {
                     let chain = stack.take_peer(id);
-                    let date = self.encryption.renew(now);
+                    let voucher = stack.session(id)?.voucher().and_then(|it| it.as_ref().ok());
                     let Encryption { identities, issuer, .. } = &mut self.encryption;
-                    identities.conclude(socket, &chain, issuer.as_mut()?, date);
+                    identities.conclude(socket, &chain, voucher, issuer.as_mut()?);
                     self.note_connected(socket);
                     return Some(());
                 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use security::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
 use service::{Callee, ClientHello, Peer};
-use tls::{Certificate, Client, Expected, Identity, Name, Server, Session};
+use tls::{Certificate, Client, Expected, Identity, Name, Server, Session, Voucher};
 
 use super::ConnectionKey;
 
@@ -21,6 +21,8 @@ struct HostServer {
     /// The application protocols that it offers.
     protocols: &'static [&'static str],
     server: Server,
+    /// The certificates of the cluster's authorities.
+    anchors: Arc<[Certificate]>,
 }
 
 /// The certificates of services, and what is known about their peers.
@@ -52,12 +54,13 @@ impl Identities {
         }
     }
 
-    /// A session that has taken this first message of a client.
+    /// A session that has taken this first message of a client. `date` is in seconds since 1970.
     pub(super) fn accept(
         &mut self,
         socket: ConnectionKey,
         client_hello: ClientHello,
         issuer: &mut Issuer,
+        date: u64,
     ) -> Option<Session> {
         let ClientHello { bytes: hello, host, protocols, regions } = client_hello;
         // Clients send their passwords to whoever has these names.
@@ -73,9 +76,10 @@ impl Identities {
                 |(_, identity)| identity,
             );
             let server = Server::new(identity, Vec::new(), protocols, issuer.anchors());
-            HostServer { host, protocols, server }
+            HostServer { host, protocols, server, anchors: issuer.anchors().into() }
         });
         let mut session = entry.server.accept(issuer.random());
+        session.trust([entry.anchors.clone(), regions.clone()].into(), date);
         self.servers.push_back(entry);
         self.servers.drain(..self.servers.len().saturating_sub(SERVERS_MAX));
         // The step that answers the ClientHello is left for a later turn.
@@ -90,24 +94,23 @@ impl Identities {
         Some(session)
     }
 
-    /// Identifies the peer of a connection whose handshake is over. `date` is in seconds since 1970.
+    /// Identifies the peer of a connection whose handshake is over.
     pub(super) fn conclude(
         &mut self,
         socket: ConnectionKey,
         chain: &[Certificate],
+        voucher: Option<&Voucher>,
         issuer: &mut Issuer,
-        date: u64,
     ) {
         let Some(regions) = self.regions.remove(&socket) else { return };
         let names = chain.first().map(Certificate::names).unwrap_or_default();
+        let is_vouched_by = |anchors: &[Certificate]| {
+            voucher.is_some_and(|it| anchors.iter().any(|one| one.fingerprint() == it.authority))
+        };
         let peer = match &names[..] {
             [Name::Uri(uri)] => match uri.strip_prefix(&issuer.uri(SERVICE_PATH)).map(str::parse) {
-                Some(Ok(name)) if Certificate::is_trusted(chain, issuer.anchors(), date) => {
-                    Peer::Service(name)
-                }
-                _ if is_of_proxy(uri) && Certificate::is_trusted(chain, &regions, date) => {
-                    Peer::Region
-                }
+                Some(Ok(name)) if is_vouched_by(issuer.anchors()) => Peer::Service(name),
+                _ if is_of_proxy(uri) && is_vouched_by(&regions) => Peer::Region,
                 _ => Peer::Stranger,
             },
             _ => Peer::Stranger,

@@ -5,7 +5,9 @@ use core::net::SocketAddr;
 use base::Instant;
 use bytes::Bytes;
 use raft::NamedCommand;
-use service::{Definition, ErrorCode, Outcome, RequestId, ServiceError, Ticket};
+use service::{
+    Definition, ErrorCode, Outcome, RequestId, SECURITY_MACHINE, ServiceError, StateMachine, Ticket,
+};
 use sessions::{Completion, Coordinator, Draft, WriteError};
 
 use super::Node;
@@ -46,7 +48,10 @@ impl Node {
         if !command.is_enabled_by(version) {
             return Some(NOT_ALL);
         }
-        let machine = self.services.get_mut(command.service)?.state_machine()?;
+        let machine: &dyn StateMachine = match command.machine().id == SECURITY_MACHINE.id {
+            true => &self.security,
+            false => self.services.get_mut(command.service)?.state_machine()?,
+        };
         let feature = machine.unsupported(&command.bytes, version)?;
         let advice = "try again when all run the new image";
         Some(ServiceError::of(

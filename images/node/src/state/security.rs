@@ -32,6 +32,10 @@ impl StateMachine for SecurityMachine {
         verdict::encode(result).into()
     }
 
+    fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
+        Change::from_bytes(command).ok()?.action.unsupported(version)
+    }
+
     fn save(&self) -> Bytes {
         self.state.save().into()
     }

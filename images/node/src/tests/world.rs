@@ -259,19 +259,22 @@ impl World {
         let connections = self.start_connecting(port, count);
         self.pass_ms(10 + count / 4);
         if let Some(client) = self.tls.clone() {
-            self.encrypted.retain(|id| self.machine.session(*id).is_some());
-            for (number, id) in (self.now.as_millis() << 16..).zip(&connections) {
-                let server = tls::Expected { host: security::NODE_HOST.into(), uri: None };
-                let date = self.origin_unix_seconds + self.now.as_millis() / 1_000;
-                self.machine.start_tls(
-                    *id,
-                    client.connect(server, date, Random::predictable(number)).unwrap(),
-                );
-            }
-            self.encrypted.extend(&connections);
+            self.start_tls(&client, &connections);
             self.pass_ms(10 + 3 * count);
         }
         connections
+    }
+
+    /// Begins the handshakes of TLS on these connections.
+    pub(crate) fn start_tls(&mut self, client: &tls::Client, connections: &[ConnectionId]) {
+        self.encrypted.retain(|id| self.machine.session(*id).is_some());
+        for (number, id) in (self.now.as_millis() << 16..).zip(connections) {
+            let server = tls::Expected { host: security::NODE_HOST.into(), uri: None };
+            let date = self.origin_unix_seconds + self.now.as_millis() / 1_000;
+            let session = client.connect(server, date, Random::predictable(number));
+            self.machine.start_tls(*id, session.unwrap());
+        }
+        self.encrypted.extend(connections);
     }
 
     /// Connects several clients, without waiting for the handshakes.

@@ -122,7 +122,7 @@ impl Source<'_> {
         gateway::parse(head.status.as_u16(), &gateway::read_bounded(body.into_reader())?)
     }
 
-    /// Most etcds have RSA keys or TLS 1.2, which the TLS of this program lacks.
+    /// Most clients of etcd have RSA keys, with which the TLS of this program cannot sign.
     fn send_encrypted(&self, url: &str, body: &str) -> Result<Value> {
         let input = self.curl_input(url, body)?;
         let mut command = Command::new("curl");

@@ -45,7 +45,7 @@ pub(crate) enum Command {
     Secret(stores::Request),
     /// List, set or remove your own certificates, which nodes show for the host names in them
     ///
-    /// The files, or standard input, have the certificate, its issuers, and its P-256 key in PEM.
+    /// The files, or standard input, have the certificate, its issuers, and its P-256 or P-384 key in PEM.
     Certificate(stores::Request),
     /// Print the certificate of the cluster's authority, or replace the authority
     ///

@@ -29,10 +29,12 @@ const ALLOWED: &[(&str, &str)] = &[
     ("miniz_oxide", "net"),
     ("litemap", "base"),
     ("p256", "tls"),
+    ("p384", "tls"),
     ("poly1305", "crypto"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),
+    ("rsa", "tls"),
     ("rustls", "tls"),
     ("rustls-webpki", "tls"),
     ("serde_path_to_error", "sched meshconfig"),

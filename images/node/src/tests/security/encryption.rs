@@ -82,6 +82,24 @@ fn a_certificate_counts_while_a_user_lists_it() {
 }
 
 #[test]
+fn slow_signatures_get_an_iteration_each() {
+    let iterations = |key: Key| {
+        let mut world = locked();
+        let identity = Identity::new(&[Certificate::of_user(&key)], key);
+        let client = tls::Client { identity: Some(identity), ..client() };
+        let connections = world.start_connecting(RESP_PORT, 20);
+        world.pass_ms(20);
+        world.start_tls(&client, &connections);
+        (1..1_000).find(|_| {
+            world.step();
+            world.node.tls_counts().established == 20
+        })
+    };
+    let [usual, slow] = [32, 48].map(|it| iterations(Key::from_bytes(&vec![8; it]).unwrap()));
+    assert!(slow.unwrap() >= usual.unwrap() + 5, "{usual:?} {slow:?}");
+}
+
+#[test]
 fn all_connections_can_use_tls_at_once() {
     let mut world = locked();
     world.add_shop();
