@@ -6,6 +6,7 @@
 mod admission;
 mod encryption;
 mod etcd;
+mod failures;
 mod http;
 mod identities;
 mod insecure;

@@ -53,8 +53,38 @@ impl Error {
         matches!(self.0, rustls::Error::InvalidCertificate(Expired | NotValidYet))
     }
 
+    /// What the usual causes mean, of which rustls only gives the names.
     fn advice(&self) -> &'static str {
-        if self.is_wrong_date() { "; compare the dates of both sides" } else { "" }
+        use rustls::AlertDescription as Alert;
+        use rustls::CertificateError::{BadSignature, InvalidPurpose};
+        use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+        use rustls::PeerIncompatible as Lack;
+        match &self.0 {
+            _ if self.is_wrong_date() => "; compare the dates of both sides",
+            AlertReceived(Alert::CertificateExpired) => "; compare the dates of both sides",
+            AlertReceived(Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown) => {
+                "; the peer does not trust this side's authority, or expects another name"
+            }
+            // Older versions have no such extension, and rustls looks for it first.
+            PeerIncompatible(
+                Lack::Tls12NotOffered
+                | Lack::Tls12NotOfferedOrEnabled
+                | Lack::SignatureAlgorithmsExtensionRequired,
+            ) => "; the peer needs TLS 1.2 or 1.3",
+            PeerIncompatible(Lack::NoCipherSuitesInCommon) => {
+                "; the peer needs ECDHE and ECDSA, with ChaCha20-Poly1305 or AES-128-GCM"
+            }
+            PeerIncompatible(Lack::NoKxGroupsInCommon) => {
+                "; the peer needs the key exchange X25519 or P-256"
+            }
+            InvalidCertificate(BadSignature) => {
+                "; a signature is wrong, or is not SHA-2 with P-256, P-384 or RSA of 2048 to 4096 bits"
+            }
+            InvalidCertificate(InvalidPurpose) => {
+                "; its extended key usage does not allow this use"
+            }
+            _ => "",
+        }
     }
 }
 

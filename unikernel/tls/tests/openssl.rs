@@ -87,7 +87,7 @@ impl Folder {
     fn accept(&self, mut session: Session, options: &str) -> Result<Session, Error> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let to = format!("-connect {}", listener.local_addr().unwrap());
-        let checks = "-CAfile root.pem -verify_return_error -verify_hostname a.test";
+        let checks = "-CAfile root.pem -verify_return_error";
         let mut client = self.start(&format!("s_client -quiet {to} {checks} {options}"));
         client.0.stdin.as_mut().unwrap().write_all(b"ping\n").unwrap();
         let mut socket = listener.accept().unwrap().0;
@@ -170,14 +170,21 @@ fn both_versions_have_client_certificates() {
 }
 
 #[test]
-fn older_versions_and_weaker_suites_are_refused() {
+fn a_refusal_names_its_cause() {
     let folder = usual();
-    for options in [
-        "-tls1_1 -cipher DEFAULT@SECLEVEL=0",
-        "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256",
-        "-tls1_2 -cipher AES128-GCM-SHA256",
+    folder.make("other", P256, "");
+    for (options, cause) in [
+        ("-tls1_1 -cipher DEFAULT@SECLEVEL=0", "needs TLS 1.2"),
+        ("-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256", "needs ECDHE"),
+        ("-tls1_2 -cipher AES128-GCM-SHA256", "the peer needs"),
+        ("-groups P-521", "needs the key exchange"),
+        ("-tls1_2 -CAfile other.pem", "does not trust"),
+        ("-tls1_3 -CAfile other.pem", "does not trust"),
+        ("-verify_hostname b.test", "another name"),
+        ("-attime 4000000000", "the dates"),
     ] {
-        assert!(folder.accept(folder.session(), options).is_err(), "{options}");
+        let error = folder.accept(folder.session(), options).unwrap_err().to_string();
+        assert!(error.contains(cause), "{options}: {error}");
     }
 }
 

@@ -4,16 +4,19 @@
 //! established connections are served between them however many clients reconnect.
 
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt::Display;
 
 use base::{Duration, Instant};
 use kv::KvService;
-use net::host::{HostStack, Need};
+use net::host::{ConnectionId, HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
 use tls::{Name, Server, Session};
 
+use super::failures::Failures;
 use super::identities::Identities;
 use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::statistics::TlsCounts;
@@ -31,6 +34,10 @@ const STARVING_MAX: Duration = Duration::from_secs(1);
 const EVICT_EVERY: Duration = Duration::from_millis(10);
 /// A TLS record with the fatal alert `internal_error`, which a node sends if it has no key.
 const NO_TLS: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
+const TOO_SLOW: &str = "TLS: the peer has not finished in time";
+const NO_KEY: &str = "TLS: this node was started without its link key";
+const NOT_SERVED: &str =
+    "TLS: the first message is invalid, or asks the mesh for a name of the nodes";
 
 /// The node's own TLS server.
 #[derive(Debug)]
@@ -79,6 +86,7 @@ pub(super) struct Encryption {
     /// The memory that all sessions may take.
     pub(super) bytes_max: usize,
     pub(super) counts: TlsCounts,
+    failures: Failures,
 }
 
 impl Encryption {
@@ -129,7 +137,22 @@ impl Encryption {
     }
 }
 
+/// The line of the log for a handshake that has failed.
+#[cold]
+fn failure(stack: &HostStack, id: ConnectionId, cause: &dyn Display) -> String {
+    match stack.remote(id) {
+        Some(peer) => format!("a handshake with {} has failed: {cause}", peer.ip()),
+        None => format!("a handshake has failed: {cause}"),
+    }
+}
+
 impl Clients {
+    /// The next line for the log about TLS that has failed.
+    #[inline]
+    pub(crate) fn poll_tls_failure(&mut self) -> Option<String> {
+        self.encryption.failures.poll_line()
+    }
+
     /// Follows a change of the certificates or of the authority.
     pub(crate) fn set_security(&mut self, state: &Arc<State>) {
         if let Some(issuer) = &mut self.encryption.issuer {
@@ -186,7 +209,7 @@ impl Clients {
     #[inline(never)]
     pub(super) fn review_sessions(&mut self, now: Instant) {
         let has_room = self.share_session_room();
-        let Encryption { deferred, starved, evict_at, deadlines, counts, .. } =
+        let Encryption { deferred, starved, evict_at, deadlines, counts, failures, .. } =
             &mut self.encryption;
         self.touched.extend(core::iter::from_fn(|| deferred.pop_first()).take(STEPS_PER_TURN));
         for (nic, stack) in &mut self.stacks {
@@ -202,6 +225,7 @@ impl Clients {
                     break;
                 }
                 counts.failed += 1;
+                failures.note(failure(stack, id, &TOO_SLOW), now);
                 stack.abort(id);
             }
             deadlines.pop_front();
@@ -256,7 +280,7 @@ impl Clients {
                     return false;
                 }
                 Need::Session => self.start_session(socket, now),
-                Need::Handshake => self.shake_hands(socket, kv),
+                Need::Handshake => self.shake_hands(socket, kv, now),
             };
             let Some(stack) = step.and(stack_mut(&mut self.stacks, nic)) else { return false };
             need = stack.prepare(id);
@@ -280,6 +304,8 @@ impl Clients {
         };
         let stack = stack_mut(&mut self.stacks, nic)?;
         let Some(session) = session else {
+            let cause = if self.encryption.issuer.is_some() { NOT_SERVED } else { NO_KEY };
+            self.encryption.failures.note(failure(stack, id, &cause), now);
             stack.send(id, NO_TLS);
             stack.close(id);
             return None;
@@ -307,7 +333,12 @@ impl Clients {
 
     /// Runs one step of a handshake, and tells the owner if that was the last. Returns `None` after a
     /// failure.
-    fn shake_hands(&mut self, socket: ConnectionKey, kv: &mut KvService) -> Option<()> {
+    fn shake_hands(
+        &mut self,
+        socket: ConnectionKey,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<()> {
         let ConnectionKey { nic, id } = socket;
         let stack = stack_mut(&mut self.stacks, nic)?;
         let was_shaking = stack.session(id)?.is_handshaking();
@@ -315,7 +346,10 @@ impl Clients {
         if was_shaking && stack.session(id).is_some_and(Session::was_slow) {
             self.encryption.turn.steps += STEPS_PER_TURN;
         }
-        if result.is_err() {
+        if let Err(error) = result {
+            if was_shaking {
+                self.encryption.failures.note(failure(stack, id, &error), now);
+            }
             self.encryption.counts.failed += 1;
             if matches!(self.connections.get(&socket)?, Client::Service { is_outgoing: true, .. }) {
                 stack.abort(id);

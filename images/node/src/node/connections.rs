@@ -77,6 +77,9 @@ impl Node {
         if let Some(Shortage { resource, advice }) = self.clients.poll_shortage() {
             self.shortages.report("clients", resource, advice.into(), &mut self.log, now);
         }
+        while let Some(line) = self.clients.poll_tls_failure() {
+            log::warn!(logger: self.log.at(now), target: "clients", "{line}");
+        }
         self.fetch_from_stacks(now);
         while let Some(id) = self.clients.poll_abandoned() {
             self.cancel(id, now);

@@ -134,3 +134,19 @@ fn a_handshake_that_stalls_or_is_nonsense_is_ended() {
         assert!(world.is_closed(connection), "{start:?}");
     }
 }
+
+#[test]
+fn a_failed_handshake_is_logged_once_with_its_cause() {
+    let mut world = locked();
+    let anchors = vec![tls::Authority::new(Key::of_secret([8; 32])).certificate()];
+    world.tls = Some(tls::Client { anchors, ..client() });
+    world.connect_many(RESP_PORT, 20);
+    world.tls = None;
+    let silent = world.connect();
+    world.machine.send(silent, b"\x16");
+    world.pass_ms(11_000);
+    world.tls = Some(client());
+    let log = world.administer("GET /v1/log", "").to_string();
+    assert_eq!(log.matches("a handshake with 10.77.0.2 has failed").count(), 2, "{log}");
+    assert!(log.contains("does not trust") && log.contains("in time (and 19 before"), "{log}");
+}
