@@ -363,7 +363,7 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/certificates:
     get:
-      summary: The certificates that you have supplied for your own host names
+      summary: The certificates that you have supplied for your own host names and addresses
       responses:
         "200":
           description: OK

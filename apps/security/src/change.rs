@@ -10,9 +10,10 @@ use base::codec::{Codec, choice, record};
 use base::{Name, NodeId};
 use crypto::Digest;
 
+use crate::additions::set_listed;
 use crate::{
-    Anchor, CERTIFICATES_MAX_BYTES, Members, Origin, OwnCertificate, Resealed, SECRET_MAX_BYTES,
-    SECRETS_MAX_BYTES, Secret, State,
+    Additions, Anchor, CERTIFICATES_MAX_BYTES, Members, Origin, OwnCertificate, Resealed,
+    SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
 };
 
 const ACTOR_MAX_BYTES: usize = 64;
@@ -55,7 +56,7 @@ pub enum Action {
     PutSecret(Secret),
     /// Deletes the secret with this name.
     DeleteSecret(String),
-    /// Creates or replaces a certificate of the owner.
+    /// Creates or replaces a certificate of the owner, which is shown for its host names.
     PutCertificate(OwnCertificate),
     /// Deletes the owner's certificate with this name.
     DeleteCertificate(String),
@@ -74,6 +75,8 @@ pub enum Action {
     Anchored(Anchor),
     /// Moves these values to the master key that is in use.
     Reseal(Vec<Resealed>),
+    /// Creates or replaces a certificate of the owner, which is shown for its host names and its addresses.
+    PutCertificateForAddresses(OwnCertificate),
 }
 
 choice!(Action {
@@ -91,6 +94,7 @@ choice!(Action {
     12 => Members(members),
     13 => Anchored(anchor),
     14 => Reseal(values),
+    15 => PutCertificateForAddresses(certificate),
 });
 
 /// Why a command has changed nothing.
@@ -126,16 +130,24 @@ impl State {
         let mut next = self.clone();
         let count = next.act(action)?;
         if count > 0 {
+            next.check_additions()?;
             next.trail.append(unix_ms, actor, action.describe());
         }
         *self = next;
         Ok(count)
     }
 
+    /// The additions share the room of the certificates, so that snapshots need no more than before.
+    fn check_additions(&self) -> Result<(), Refused> {
+        let bytes = || self.certificates.to_bytes().len() + self.additions.to_bytes().len();
+        let fits = self.additions == Additions::default() || bytes() <= CERTIFICATES_MAX_BYTES;
+        if fits { Ok(()) } else { Err(Refused::Full(CERTIFICATES_MAX_BYTES)) }
+    }
+
     /// Carries out an action, and returns the number of changes that belong in the audit trail. After an
     /// error, the state may be changed in part, and must be dropped.
     fn act(&mut self, action: &Action) -> Result<usize, Refused> {
-        let State { policy, authorities, certificates, secrets, members, trail } = self;
+        let State { policy, authorities, certificates, secrets, members, trail, additions } = self;
         let is_changed = match action {
             Action::SetUser { name, rules } => Arc::make_mut(policy).set_user(name, rules)?,
             Action::AddUser { name, rules } => {
@@ -159,10 +171,13 @@ impl State {
             }
             Action::PutSecret(secret) => put(secrets, secret, |it| &it.name, SECRETS_MAX_BYTES)?,
             Action::DeleteSecret(name) => secrets.extract_if(.., |it| it.name == *name).count() > 0,
-            Action::PutCertificate(new) => {
+            Action::PutCertificate(new) | Action::PutCertificateForAddresses(new) => {
+                let is_by_address = matches!(action, Action::PutCertificateForAddresses(_));
                 put(certificates, new, |it| &it.name, CERTIFICATES_MAX_BYTES)?
+                    | set_listed(&mut additions.by_address, &new.name, is_by_address)
             }
             Action::DeleteCertificate(name) => {
+                set_listed(&mut additions.by_address, name, false);
                 certificates.extract_if(.., |it| it.name == *name).count() > 0
             }
             Action::Rotate { .. } if authorities.previous.is_some() => false,
@@ -212,6 +227,7 @@ impl Action {
         match self {
             _ if version >= crate::CERTIFICATES_VERSION => None,
             Action::PutCertificate(it) if !it.has_p256_key() => Some("P-384 keys"),
+            Action::PutCertificateForAddresses(_) => Some("certificates for an IP address"),
             _ => None,
         }
     }
@@ -235,7 +251,9 @@ impl Action {
             Action::Lock(false) => "unlock".into(),
             Action::PutSecret(secret) => format!("set secret {}", secret.name),
             Action::DeleteSecret(name) => format!("delete secret {name}"),
-            Action::PutCertificate(it) => format!("set certificate {}", it.name),
+            Action::PutCertificate(it) | Action::PutCertificateForAddresses(it) => {
+                format!("set certificate {}", it.name)
+            }
             Action::DeleteCertificate(name) => format!("delete certificate {name}"),
             Action::Rotate { origin: Origin { key: Some(key), .. }, .. } => {
                 format!("rotate the authority, under the master key {key}")

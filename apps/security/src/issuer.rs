@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::Ipv4Addr;
 use core::ops::{Range, RangeInclusive};
 
 use crypto::{Random, SealingKey};
@@ -62,7 +63,9 @@ impl Issuer {
         if state.authorities != self.state.authorities {
             self.derived = None;
             self.fresh = 0..0;
-        } else if state.certificates != self.state.certificates {
+        } else if state.certificates != self.state.certificates
+            || state.additions != self.state.additions
+        {
             self.fresh = 0..0;
         }
         self.state = state.clone();
@@ -152,6 +155,15 @@ impl Issuer {
             self.derived().anchors = Some(self.state.authorities.anchors(&self.key));
         }
         self.derived().anchors.as_deref().unwrap_or_default()
+    }
+
+    /// The owner's certificate for the first of these addresses that has one.
+    pub fn owned_for(&self, addresses: &[Ipv4Addr]) -> Option<Identity> {
+        let all = self.state.certificates.iter().map(|it| (it, self.state.addresses_of(it)));
+        let ranked = all.filter_map(|(certificate, own)| {
+            Some((addresses.iter().position(|it| own.contains(it))?, certificate))
+        });
+        ranked.min_by_key(|(rank, _)| *rank)?.1.open(&self.key)
     }
 
     /// The owner's certificates, by their host names. Names without a wildcard come first.

@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::Ipv4Addr;
 
 use acl::Policy;
 use base::codec::{Codec, Decoded, ensure, record};
@@ -11,15 +12,18 @@ use base::{NodeId, limits};
 use crypto::{Digest, KeyName, SealingKey};
 use tls::{Authority, Certificate, Identity, Key};
 
-use crate::Trail;
+use crate::{Additions, Trail};
 
 /// The first byte of a saved state.
 const FORMAT: u8 = 1;
+/// The first byte of a saved state that its [`Additions`] follow.
+const FORMAT_WITH_ADDITIONS: u8 = 2;
 /// Maximum size of the value of a secret.
 pub const SECRET_MAX_BYTES: usize = 16 * 1024;
 /// Maximum size of all secrets together, as they are stored with their names.
 pub const SECRETS_MAX_BYTES: usize = 128 * 1024;
 /// Maximum size of all certificates of the owner together, as they are stored with their names and keys.
+/// The [`Additions`] count too.
 pub const CERTIFICATES_MAX_BYTES: usize = 64 * 1024;
 /// Maximum number of voters and removed nodes that are recorded.
 const NODES_RECORDED_MAX: usize = 256;
@@ -122,7 +126,7 @@ impl Secret {
     }
 }
 
-/// A certificate of the owner, for the host names in it.
+/// A certificate of the owner, for the host names and addresses in it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnCertificate {
     /// The name that the owner has given the certificate.
@@ -170,6 +174,11 @@ impl OwnCertificate {
         names
             .into_iter()
             .filter_map(|name| if let tls::Name::Host(host) = name { Some(host) } else { None })
+    }
+
+    /// The addresses that the certificate is for.
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        self.chain.first().map(Certificate::addresses).unwrap_or_default()
     }
 
     /// The earliest date at which a certificate of the chain expires, in seconds since 1970.
@@ -221,9 +230,11 @@ pub struct State {
     pub members: Members,
     /// The record of changes.
     pub trail: Trail,
+    /// What newer versions have added.
+    pub additions: Additions,
 }
 
-record!(State { policy, authorities, certificates, secrets, members, trail });
+record!(State { policy, authorities, certificates, secrets, members, trail; additions });
 
 impl State {
     /// The number of changes so far.
@@ -236,9 +247,21 @@ impl State {
         self.secrets.iter().find(|it| it.name == name).map(|it| &**it)
     }
 
+    /// The addresses for which nodes show one of the owner's certificates.
+    pub fn addresses_of(&self, certificate: &OwnCertificate) -> Vec<Ipv4Addr> {
+        let is_shown = self.additions.by_address.contains(&certificate.name);
+        if is_shown { certificate.addresses() } else { Vec::new() }
+    }
+
     /// The state for a snapshot; nothing if it has never changed.
     pub fn save(&self) -> Vec<u8> {
-        if self.revision() == 0 { Vec::new() } else { [&[FORMAT], &self.to_bytes()[..]].concat() }
+        if self.revision() == 0 {
+            Vec::new()
+        } else if self.additions == Additions::default() {
+            [&[FORMAT], &self.to_bytes()[..]].concat()
+        } else {
+            [&[FORMAT_WITH_ADDITIONS], &self.to_bytes()[..], &self.additions.to_bytes()].concat()
+        }
     }
 
     /// Reads what [`State::save`] has written.
@@ -247,6 +270,10 @@ impl State {
     /// If the bytes are not a saved state.
     pub fn restore(bytes: &[u8]) -> Decoded<State> {
         let Some((format, rest)) = bytes.split_first() else { return Ok(State::default()) };
+        if *format == FORMAT_WITH_ADDITIONS {
+            let (state, additions) = <(State, Additions)>::from_bytes(rest)?;
+            return Ok(State { additions, ..state });
+        }
         ensure(*format == FORMAT)?;
         State::from_bytes(rest)
     }

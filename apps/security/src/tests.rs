@@ -188,3 +188,26 @@ fn a_key_of_p384_waits_for_all_members() {
         assert_eq!([10, CERTIFICATES_VERSION].map(|it| action.unsupported(it)), [needs, None]);
     }
 }
+
+#[test]
+fn addresses_count_only_for_a_certificate_that_was_set_for_them() {
+    let (own, address) = (Key::of_secret([2; 32]), [10, 0, 0, 1].into());
+    let chain =
+        vec![tls::Authority::new(own.clone()).issue(&own, &[Name::Address(address)], &(0..=9))];
+    let sealed = OwnCertificate::seal("a", chain, &own, &key(), [0; 32]);
+    let (mut state, mut issuer) = (State::default(), Issuer::new(key(), Random::predictable(1)));
+    for (action, is_shown) in [
+        (Action::PutCertificate(sealed.clone()), false),
+        (Action::PutCertificateForAddresses(sealed.clone()), true),
+        (Action::PutCertificate(sealed.clone()), false),
+        (Action::PutCertificateForAddresses(sealed), true),
+        (Action::DeleteCertificate("a".into()), false),
+    ] {
+        assert_eq!(action.unsupported(10).is_some(), is_shown);
+        assert_eq!([apply(&mut state, action.clone()), apply(&mut state, action)], [Ok(1), Ok(0)]);
+        issuer.set_state(&Arc::new(state.clone()));
+        assert_eq!(issuer.owned_for(&[[10, 0, 0, 2].into(), address]).is_some(), is_shown);
+        assert!(issuer.owned_for(&[[10, 0, 0, 2].into()]).is_none());
+        assert_eq!(state.save()[0], if is_shown { 2 } else { 1 }, "release 0.3.0 reads format 1");
+    }
+}

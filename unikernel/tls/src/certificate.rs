@@ -9,13 +9,14 @@ use core::ops::RangeInclusive;
 use base::codec::record;
 use base64ct::{Base64, Encoding};
 use crypto::Digest;
-use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
-use der::{Decode, SliceReader};
+use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier, UtcTime};
+use der::{Decode, SliceReader, Tag, TagNumber, Tagged};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use webpki::EndEntityCert;
 
 use crate::chain::{ChainCheck, Purpose};
+use crate::issuing::oid;
 use crate::{Invalid, Key};
 
 /// An X.509 certificate in DER.
@@ -32,6 +33,10 @@ const VALIDITY: usize = 4;
 /// The indices of the dates in `validity`.
 const NOT_BEFORE: usize = 0;
 const NOT_AFTER: usize = 1;
+/// The tag of `extensions` in the signed part.
+const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+/// The tag of an address among the alternative names.
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 
 /// The bytes that make a line of 64 characters in PEM.
 const PEM_LINE_BYTES: usize = 48;
@@ -80,8 +85,7 @@ impl Certificate {
                 .or_else(|_| time.decode_as::<GeneralizedTime>().map(|it| it.to_unix_duration()));
             any.ok().map(|since| since.as_secs())
         };
-        let signed = element(AnyRef::from_der(&self.0).ok()?, SIGNED_PART)?;
-        let validity = element(signed, VALIDITY)?;
+        let validity = element(self.signed_part()?, VALIDITY)?;
         Some(seconds(element(validity, NOT_BEFORE)?)?..=seconds(element(validity, NOT_AFTER)?)?)
     }
 
@@ -91,6 +95,24 @@ impl Certificate {
         let Ok(parsed) = EndEntityCert::try_from(&der) else { return Vec::new() };
         let hosts = parsed.valid_dns_names().map(|it| Name::Host(it.to_ascii_lowercase()));
         hosts.chain(parsed.valid_uri_names().map(|it| Name::Uri(it.into()))).collect()
+    }
+
+    /// The IPv4 addresses in the certificate; none if it is malformed.
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        let names = self.extension(oid::SUBJECT_ALTERNATIVE_NAME).into_iter().flat_map(elements);
+        let addresses = names.filter(|it| it.tag() == IP_ADDRESS);
+        addresses.flat_map(|it| <[u8; 4]>::try_from(it.value())).map(Ipv4Addr::from).collect()
+    }
+
+    fn signed_part(&self) -> Option<AnyRef<'_>> {
+        element(AnyRef::from_der(&self.0).ok()?, SIGNED_PART)
+    }
+
+    /// The value of an extension.
+    fn extension(&self, id: ObjectIdentifier) -> Option<AnyRef<'_>> {
+        let field = elements(self.signed_part()?).find(|it| it.tag() == EXTENSIONS)?;
+        let extension = elements(element(field, 0)?).find(|it| is_named(*it, id))?;
+        AnyRef::from_der(elements(extension).last()?.value()).ok()
     }
 
     /// Whether the certificate has the public key that belongs to `key`.
@@ -115,10 +137,20 @@ impl Certificate {
     }
 }
 
+/// The elements of a sequence or a set, up to the first malformed one.
+fn elements(sequence: AnyRef<'_>) -> impl Iterator<Item = AnyRef<'_>> {
+    let mut reader = SliceReader::new(sequence.value()).ok();
+    core::iter::from_fn(move || AnyRef::decode(reader.as_mut()?).ok())
+}
+
 /// An element of a sequence.
 pub(crate) fn element(sequence: AnyRef<'_>, index: usize) -> Option<AnyRef<'_>> {
-    let mut reader = SliceReader::new(sequence.value()).ok()?;
-    core::iter::from_fn(|| AnyRef::decode(&mut reader).ok()).nth(index)
+    elements(sequence).nth(index)
+}
+
+/// Whether a sequence begins with this identifier, as extensions and the attributes of names do.
+fn is_named(sequence: AnyRef<'_>, id: ObjectIdentifier) -> bool {
+    element(sequence, 0).and_then(|it| it.decode_as().ok()) == Some(id)
 }
 
 /// Keeps only the ASCII characters of a file. Programs on Windows write a byte order mark, or UTF-16, and

@@ -1,7 +1,7 @@
 //! Handshakes with the program `openssl`, and with the keys and certificates that it makes.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -264,4 +264,20 @@ fn an_own_key_may_be_of_p384_but_not_of_rsa() {
             assert_eq!(Key::parse(&pem).unwrap_err(), error);
         }
     }
+}
+
+#[test]
+fn the_addresses_in_a_certificate_are_read() {
+    let folder = Folder::new();
+    folder.make(
+        "a",
+        P256,
+        "-addext subjectAltName=critical,IP:10.0.0.1,DNS:four,IP:::1,IP:10.0.0.2",
+    );
+    assert_eq!(
+        folder.certificate("a").addresses(),
+        [[10, 0, 0, 1], [10, 0, 0, 2]].map(Ipv4Addr::from)
+    );
+    folder.make("b", P256, "");
+    assert!(folder.certificate("b").addresses().is_empty());
 }

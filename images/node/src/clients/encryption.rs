@@ -34,6 +34,8 @@ const STARVING_MAX: Duration = Duration::from_secs(1);
 const EVICT_EVERY: Duration = Duration::from_millis(10);
 /// A TLS record with the fatal alert `internal_error`, which a node sends if it has no key.
 const NO_TLS: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
+/// The names that every node has.
+const FIXED_HOSTS: [&str; 3] = [NODE_HOST, "localhost", "127.0.0.1"];
 const TOO_SLOW: &str = "TLS: the peer has not finished in time";
 const NO_KEY: &str = "TLS: this node was started without its link key";
 const NOT_SERVED: &str =
@@ -45,6 +47,23 @@ struct OwnServer {
     server: Server,
     /// The names in the server's certificate.
     names: Vec<Name>,
+}
+
+impl OwnServer {
+    /// `names` begins with the [`FIXED_HOSTS`], and ends with the addresses of the NICs.
+    fn new(names: Vec<Name>, issuer: &mut Issuer) -> OwnServer {
+        // A client does not say which address it has connected to, and a router may have replaced that. So
+        // all clients without a name get one certificate, preferably for the address of a NIC.
+        let addresses =
+            Vec::from_iter(names[FIXED_HOSTS.len()..].iter().rev().filter_map(|name| {
+                if let Name::Address(address) = name { Some(*address) } else { None }
+            }));
+        let mut hosts = issuer.owned();
+        hosts.extend(issuer.owned_for(&addresses).map(|identity| (String::new(), identity)));
+        // HTTP/1.1 comes first, because browsers offer both, and the HTTP port takes only gRPC with HTTP/2.
+        let server = Server::new(issuer.identity(&names), hosts, &["http/1.1", "h2"], &[]);
+        OwnServer { server, names }
+    }
 }
 
 /// The handshakes of one iteration of the event loop.
@@ -121,18 +140,11 @@ impl Encryption {
         let issuer = self.issuer.as_mut()?;
         let name =
             |host: &str| host.parse().map_or_else(|_| Name::Host(host.into()), Name::Address);
-        let fixed = [NODE_HOST, "localhost", "127.0.0.1"].into_iter();
-        let mut names =
-            Vec::from_iter(fixed.chain(self.hosts.iter().map(String::as_str)).map(name));
+        let hosts = FIXED_HOSTS.into_iter().chain(self.hosts.iter().map(String::as_str));
+        let mut names = Vec::from_iter(hosts.map(name));
         names.extend(stacks.iter().filter_map(|(_, stack)| stack.address()).map(Name::Address));
         self.own.take_if(|own| own.names != names);
-        let own = self.own.get_or_insert_with(|| {
-            // HTTP/1.1 comes first, because browsers offer both, and the HTTP port takes only gRPC with
-            // HTTP/2.
-            let server =
-                Server::new(issuer.identity(&names), issuer.owned(), &["http/1.1", "h2"], &[]);
-            OwnServer { server, names }
-        });
+        let own = self.own.get_or_insert_with(|| OwnServer::new(names, issuer));
         Some(own.server.accept(issuer.random()))
     }
 }

@@ -73,8 +73,8 @@ impl Node {
         }
         let before = core::mem::replace(&mut self.guard.state, state.clone());
         let is_enforced = state.policy.revision() != before.policy.revision()
-            || (state.authorities, &state.certificates)
-                != (before.authorities, &before.certificates);
+            || (state.authorities, &state.certificates, &state.additions)
+                != (before.authorities, &before.certificates, &before.additions);
         if let Some(index) = index.filter(|_| is_enforced) {
             self.replica.set_milestone(index, now);
         }

@@ -37,7 +37,9 @@ pub(crate) struct World {
     pub(crate) is_disk_stalled: bool,
     /// If there is one, new connections use TLS.
     pub(crate) tls: Option<tls::Client>,
-    /// Those that do.
+    /// The name or the address that they expect in the certificate.
+    pub(crate) tls_host: &'static str,
+    /// The connections that use TLS.
     encrypted: Vec<ConnectionId>,
     /// The date of the clients when their clock began, in seconds since 1970.
     pub(crate) origin_unix_seconds: u64,
@@ -149,6 +151,7 @@ impl World {
             is_cut_off,
             is_disk_stalled,
             tls: None,
+            tls_host: security::NODE_HOST,
             encrypted: Vec::new(),
             origin_unix_seconds: 0,
             settings: settings.into(),
@@ -269,7 +272,7 @@ impl World {
     pub(crate) fn start_tls(&mut self, client: &tls::Client, connections: &[ConnectionId]) {
         self.encrypted.retain(|id| self.machine.session(*id).is_some());
         for (number, id) in (self.now.as_millis() << 16..).zip(connections) {
-            let server = tls::Expected { host: security::NODE_HOST.into(), uri: None };
+            let server = tls::Expected { host: self.tls_host.into(), uri: None };
             let date = self.origin_unix_seconds + self.now.as_millis() / 1_000;
             let session = client.connect(server, date, Random::predictable(number));
             self.machine.start_tls(*id, session.unwrap());

@@ -82,7 +82,7 @@ impl Security {
                 let certificate =
                     OwnCertificate::seal(&name, chain, &own_key, key?, self.random.bytes());
                 check_certificate(&certificate, self.unix_seconds(now)).map_err(invalid)?;
-                Action::PutCertificate(certificate)
+                put_certificate(certificate, self.chores.version())
             }
             Update::DeleteCertificate => Action::DeleteCertificate(name),
         })
@@ -141,12 +141,25 @@ fn check_certificate(certificate: &OwnCertificate, unix_seconds: u64) -> Result<
     let is_valid = |it: &Certificate| {
         it.validity().is_some_and(|validity| is_current(&validity, unix_seconds))
     };
-    if certificate.hosts().next().is_none() {
-        Err("the certificate has no DNS name among its subject's alternative names")
+    if certificate.hosts().next().is_none() && certificate.addresses().is_empty() {
+        Err(
+            "the certificate has no DNS name and no IPv4 address among its subject's alternative names",
+        )
     } else if !certificate.chain.iter().all(is_valid) {
         Err("a certificate has expired, or is not valid yet, by the date of the cluster")
     } else {
         Ok(())
+    }
+}
+
+/// The change that sets a certificate in a cluster of this version. Until an upgrade is finished, the owner
+/// can still renew a certificate that has both host names and addresses.
+fn put_certificate(certificate: OwnCertificate, version: u32) -> Action {
+    let is_old = (security::VERSION..security::CERTIFICATES_VERSION).contains(&version);
+    if certificate.addresses().is_empty() || is_old && certificate.hosts().next().is_some() {
+        Action::PutCertificate(certificate)
+    } else {
+        Action::PutCertificateForAddresses(certificate)
     }
 }
 

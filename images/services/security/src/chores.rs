@@ -78,6 +78,11 @@ impl Chores {
         self.wake();
     }
 
+    /// The version that all members support.
+    pub(crate) fn version(&self) -> u32 {
+        self.membership.version
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.due
     }

@@ -50,7 +50,10 @@ impl Security {
                 .build(),
             Query::Certificates => Listing::of(&state.certificates)
                 .column("name", |it| Value::text(&it.name))
-                .column("hosts", |it| Value::text(Vec::from_iter(it.hosts()).join(" ")))
+                .column("hosts", |it| {
+                    let addresses = state.addresses_of(it).into_iter().map(|it| it.to_string());
+                    Value::text(Vec::from_iter(it.hosts().chain(addresses)).join(" "))
+                })
                 .column("expires_unix_seconds", |it| it.expires())
                 .column("days_left", |it| {
                     it.expires().saturating_sub(self.unix_seconds(now)) / SECONDS_PER_DAY

@@ -43,7 +43,7 @@ pub(crate) enum Command {
     ///
     /// The value is the content of the file, or of standard input.
     Secret(stores::Request),
-    /// List, set or remove your own certificates, which nodes show for the host names in them
+    /// List, set or remove your own certificates, which nodes show for the names and addresses in them
     ///
     /// The files, or standard input, have the certificate, its issuers, and its P-256 or P-384 key in PEM.
     Certificate(stores::Request),

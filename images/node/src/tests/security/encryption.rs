@@ -1,6 +1,6 @@
 //! Certificates over time, and the memory and time that TLS takes.
 
-use tls::{Certificate, Identity, Key};
+use tls::{Certificate, Identity, Key, Name};
 
 use super::{PASSWORD, TOKEN, client, settings};
 use crate::settings::RESP_PORT;
@@ -149,4 +149,36 @@ fn a_failed_handshake_is_logged_once_with_its_cause() {
     let log = world.administer("GET /v1/log", "").to_string();
     assert_eq!(log.matches("a handshake with 10.77.0.2 has failed").count(), 2, "{log}");
     assert!(log.contains("does not trust") && log.contains("in time (and 19 before"), "{log}");
+}
+
+/// Whether a client that trusts these authorities reaches the node by this name or address.
+fn is_reached(world: &mut World, host: &'static str, anchors: &[Certificate]) -> bool {
+    world.tls = Some(tls::Client { anchors: anchors.into(), ..client() });
+    world.tls_host = host;
+    let is_reached = is_trusted(world);
+    world.tls = Some(client());
+    world.tls_host = security::NODE_HOST;
+    is_reached
+}
+
+#[test]
+fn an_own_certificate_is_shown_for_an_address_of_the_node() {
+    let mut world = locked();
+    let (company, key) =
+        (tls::Authority::new(Key::of_secret([8; 32])), Key::from_bytes(&[9; 48]).unwrap());
+    let pem = |names: &[Name]| company.issue(&key, names, &(0..=u64::MAX)).to_pem() + &key.to_pem();
+    let trusts = |world: &mut World| {
+        [vec![company.certificate()], client().anchors]
+            .map(|it| is_reached(world, "10.77.0.1", &it))
+    };
+    world.administer("PUT /v1/certificates/other", &pem(&[Name::Address([10, 77, 0, 3].into())]));
+    assert_eq!(trusts(&mut world), [false, true]);
+    world.administer("PUT /v1/certificates/own", &pem(&[Name::Address([10, 77, 0, 1].into())]));
+    assert_eq!(trusts(&mut world), [true, false]);
+    assert_eq!(world.administer("GET /v1/certificates", "")[1]["hosts"], "10.77.0.1");
+    world.administer("DELETE /v1/certificates/own", "");
+    assert_eq!(trusts(&mut world), [false, true]);
+    let nameless =
+        world.call_as(TOKEN, "PUT /v1/certificates/own", pem(&[Name::Uri("a:b".into())]));
+    assert!(nameless.status == 400 && nameless.body.contains("no IPv4 address"));
 }

@@ -1,0 +1,27 @@
+//! The part of the state that came with [`CERTIFICATES_VERSION`](crate::CERTIFICATES_VERSION).
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use base::codec::record;
+
+/// What release 0.3.0 cannot read. While this is empty, the state is saved in the format of that release.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Additions {
+    /// The names of the owner's certificates that are also shown for their addresses. Release 0.3.0 ignored
+    /// the addresses in a certificate, so an upgrade alone must not change what its clients are shown.
+    /// Invariant: sorted.
+    pub by_address: Vec<String>,
+}
+
+record!(Additions { by_address });
+
+/// Adds a name to a sorted list, or removes it. Returns whether the list has changed.
+pub(crate) fn set_listed(all: &mut Vec<String>, name: &str, is_listed: bool) -> bool {
+    match (all.binary_search_by(|it| it.as_str().cmp(name)), is_listed) {
+        (Err(place), true) => all.insert(place, name.into()),
+        (Ok(place), false) => _ = all.remove(place),
+        _ => return false,
+    }
+    true
+}
