@@ -387,6 +387,28 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/host-names:
+    get:
+      summary: The further host names and addresses in the nodes' built-in certificates
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/HostName"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/host-names/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Adds a host name or an IPv4 address
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a host name or an address
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -2047,6 +2069,10 @@ components:
       properties:
         name: {type: string}
         bytes: {type: integer}
+    HostName:
+      type: object
+      properties:
+        name: {type: string}
     OwnCertificate:
       type: object
       properties:

@@ -5,6 +5,13 @@ use alloc::vec::Vec;
 
 use base::codec::record;
 
+use crate::Refused;
+
+/// Maximum number of further host names. Every handshake carries them all.
+const HOST_NAMES_MAX: usize = 32;
+const TOO_MANY_NAMES: Refused =
+    Refused::Invalid("there can be 32 further host names; remove others first");
+
 /// What release 0.3.0 cannot read. While this is empty, the state is saved in the format of that release.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Additions {
@@ -12,9 +19,19 @@ pub struct Additions {
     /// the addresses in a certificate, so an upgrade alone must not change what its clients are shown.
     /// Invariant: sorted.
     pub by_address: Vec<String>,
+    /// Further host names and addresses in the certificates of all nodes. Invariant: sorted, and at most 32.
+    pub host_names: Vec<String>,
 }
 
-record!(Additions { by_address });
+record!(Additions { by_address, host_names });
+
+impl Additions {
+    /// Returns whether the name is new. After an error, the additions must be dropped.
+    pub(crate) fn add_host_name(&mut self, name: &str) -> Result<bool, Refused> {
+        let is_new = set_listed(&mut self.host_names, name, true);
+        if self.host_names.len() > HOST_NAMES_MAX { Err(TOO_MANY_NAMES) } else { Ok(is_new) }
+    }
+}
 
 /// Adds a name to a sorted list, or removes it. Returns whether the list has changed.
 pub(crate) fn set_listed(all: &mut Vec<String>, name: &str, is_listed: bool) -> bool {

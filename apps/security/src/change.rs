@@ -77,6 +77,10 @@ pub enum Action {
     Reseal(Vec<Resealed>),
     /// Creates or replaces a certificate of the owner, which is shown for its host names and its addresses.
     PutCertificateForAddresses(OwnCertificate),
+    /// Adds a host name or an address to the certificates of all nodes.
+    AddHostName(String),
+    /// Removes what [`Action::AddHostName`] has added.
+    DeleteHostName(String),
 }
 
 choice!(Action {
@@ -95,6 +99,8 @@ choice!(Action {
     13 => Anchored(anchor),
     14 => Reseal(values),
     15 => PutCertificateForAddresses(certificate),
+    16 => AddHostName(name),
+    17 => DeleteHostName(name),
 });
 
 /// Why a command has changed nothing.
@@ -180,6 +186,8 @@ impl State {
                 set_listed(&mut additions.by_address, name, false);
                 certificates.extract_if(.., |it| it.name == *name).count() > 0
             }
+            Action::AddHostName(name) => additions.add_host_name(name)?,
+            Action::DeleteHostName(name) => set_listed(&mut additions.host_names, name, false),
             Action::Rotate { .. } if authorities.previous.is_some() => false,
             Action::Rotate { origin, domain } => {
                 authorities.domain = Some(*domain);
@@ -228,6 +236,7 @@ impl Action {
             _ if version >= crate::CERTIFICATES_VERSION => None,
             Action::PutCertificate(it) if !it.has_p256_key() => Some("P-384 keys"),
             Action::PutCertificateForAddresses(_) => Some("certificates for an IP address"),
+            Action::AddHostName(_) | Action::DeleteHostName(_) => Some("further host names"),
             _ => None,
         }
     }
@@ -255,6 +264,8 @@ impl Action {
                 format!("set certificate {}", it.name)
             }
             Action::DeleteCertificate(name) => format!("delete certificate {name}"),
+            Action::AddHostName(name) => format!("set host name {name}"),
+            Action::DeleteHostName(name) => format!("delete host name {name}"),
             Action::Rotate { origin: Origin { key: Some(key), .. }, .. } => {
                 format!("rotate the authority, under the master key {key}")
             }

@@ -121,6 +121,11 @@ impl Issuer {
         Identity::new(&self.chain(&own, names, &validity), own)
     }
 
+    /// The host names and addresses that the owner has given to all nodes.
+    pub fn host_names(&self) -> &[String] {
+        &self.state.additions.host_names
+    }
+
     /// The SPIFFE name with this path.
     pub fn uri(&self, path: &str) -> String {
         alloc::format!(

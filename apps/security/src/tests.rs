@@ -211,3 +211,27 @@ fn addresses_count_only_for_a_certificate_that_was_set_for_them() {
         assert_eq!(state.save()[0], if is_shown { 2 } else { 1 }, "release 0.3.0 reads format 1");
     }
 }
+
+#[test]
+fn host_names_are_few_and_need_the_new_version() {
+    let mut state = State::default();
+    let add = |number: u8| Action::AddHostName(format!("n{number}.test"));
+    assert!((0..32).all(|it| apply(&mut state, add(it)) == Ok(1)));
+    assert_eq!(apply(&mut state, add(0)), Ok(0));
+    assert!(apply(&mut state, add(32)).is_err() && state.additions.host_names.len() == 32);
+    let delete = Action::DeleteHostName("n7.test".into());
+    assert!(add(0).unsupported(10).is_some() && delete.unsupported(10).is_some());
+    assert_eq!([apply(&mut state, delete.clone()), apply(&mut state, delete)], [Ok(1), Ok(0)]);
+}
+
+#[test]
+fn additions_share_the_room_of_the_certificates() {
+    let (mut state, own) = (State::default(), Key::of_secret([2; 32]));
+    let chain = vec![Certificate(vec![0; CERTIFICATES_MAX_BYTES - 200])];
+    let large = Action::PutCertificate(OwnCertificate::seal("a", chain, &own, &key(), [0; 32]));
+    let (name, full) =
+        (Action::AddHostName("n".repeat(200)), Err(Refused::Full(CERTIFICATES_MAX_BYTES)));
+    assert_eq!([apply(&mut state, large.clone()), apply(&mut state, name.clone())], [Ok(1), full]);
+    let mut state = State::default();
+    assert_eq!([apply(&mut state, name), apply(&mut state, large)], [Ok(1), full]);
+}

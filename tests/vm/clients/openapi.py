@@ -220,6 +220,7 @@ def security(cluster, folder):
     make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout - -addext"
     pem = subprocess.check_output(["openssl", *make.split(), "subjectAltName=DNS:a.test"])
     cluster.ask("put", "/v1/certificates/own", pem)
+    cluster.ask("put", "/v1/host-names/b.test")
     cluster.ask("put", "/v1/security/key", (folder / "keys/node-1.link").read_bytes())
     cluster.ask("put", "/v1/security/rotation")
     cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)
@@ -227,7 +228,8 @@ def security(cluster, folder):
     cluster.ask("put", "/v1/security/lock")
     cluster.get("/v1/users", status=403)
     cluster.ask("delete", "/v1/security/lock", tls=authority)
-    return ["/v1/users/shop", "/v1/secrets/db", "/v1/certificates/own", "/v1/security/rotation"]
+    certificates = ["/v1/certificates/own", "/v1/host-names/b.test"]
+    return ["/v1/users/shop", "/v1/secrets/db", *certificates, "/v1/security/rotation"]
 
 
 def machine(cluster):

@@ -140,7 +140,8 @@ impl Encryption {
         let issuer = self.issuer.as_mut()?;
         let name =
             |host: &str| host.parse().map_or_else(|_| Name::Host(host.into()), Name::Address);
-        let hosts = FIXED_HOSTS.into_iter().chain(self.hosts.iter().map(String::as_str));
+        let further = issuer.host_names().iter().chain(&self.hosts).map(String::as_str);
+        let hosts = FIXED_HOSTS.into_iter().chain(further);
         let mut names = Vec::from_iter(hosts.map(name));
         names.extend(stacks.iter().filter_map(|(_, stack)| stack.address()).map(Name::Address));
         self.own.take_if(|own| own.names != names);
@@ -167,6 +168,7 @@ impl Clients {
 
     /// Follows a change of the certificates or of the authority.
     pub(crate) fn set_security(&mut self, state: &Arc<State>) {
+        self.gate.host_names.clone_from(&state.additions.host_names);
         if let Some(issuer) = &mut self.encryption.issuer {
             issuer.set_state(state);
         }

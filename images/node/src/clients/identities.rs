@@ -64,7 +64,8 @@ impl Identities {
     ) -> Option<Session> {
         let ClientHello { bytes: hello, host, protocols, regions } = client_hello;
         // Clients send their passwords to whoever has these names.
-        if [NODE_HOST, "localhost"].contains(&host.as_str()) {
+        if [NODE_HOST, "localhost"].contains(&host.as_str()) || issuer.host_names().contains(&host)
+        {
             return None;
         }
         let known = self.servers.iter().position(|it| it.host == host && it.protocols == protocols);

@@ -75,6 +75,8 @@ pub(crate) struct Gate {
     nodes: Vec<(NodeId, String)>,
     /// On a routed network, where the URLs follow the addresses: the DNS names of nodes.
     names: Option<Vec<String>>,
+    /// The host names that the owner has given to all nodes.
+    pub(crate) host_names: Vec<String>,
 }
 
 impl Gate {
@@ -86,6 +88,7 @@ impl Gate {
             own,
             nodes: Vec::new(),
             names: None,
+            host_names: Vec::new(),
         };
         gate.set_peers(&[]);
         gate
@@ -261,6 +264,7 @@ impl Gate {
         name == "localhost"
             || name.starts_with('[')
             || self.is_name_of_node(name)
+            || self.host_names.iter().any(|it| it == name)
             || name.parse::<Ipv4Addr>().is_ok()
             || self.nodes.iter().any(|(_, url)| authority(url) == Some(&host))
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use acl::{Login, Rule};
-use base::{Instant, NodeId};
+use base::{Host, Instant, NodeId};
 use bytes::Bytes;
 use crypto::{Digest, LinkKey, SealingKey};
 use security::{Action, Origin, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret};
@@ -85,6 +85,8 @@ impl Security {
                 put_certificate(certificate, self.chores.version())
             }
             Update::DeleteCertificate => Action::DeleteCertificate(name),
+            Update::PutHostName => Action::AddHostName(host_name(&name)?),
+            Update::DeleteHostName => Action::DeleteHostName(host_name(&name)?),
         })
     }
 
@@ -129,6 +131,12 @@ fn rules(words: &[Bytes]) -> Result<Vec<Rule>, ServiceError> {
         })
     };
     words.iter().map(parse).collect()
+}
+
+/// A host name in lower case, or an address.
+fn host_name(text: &str) -> Result<String, ServiceError> {
+    let host = Host::parse(text).map(|it| it.to_string());
+    host.ok_or_else(|| invalid("expected a host name without wildcards, or an IPv4 address"))
 }
 
 fn read_certificate(pem: &[u8]) -> Result<(Vec<Certificate>, Key), Invalid> {
@@ -187,6 +195,7 @@ pub(crate) fn response(Applied { update, count }: Applied, unconfirmed: &[NodeId
         (Update::DeleteUser, 0) => Response::error(ErrorCode::Absent, "no such user"),
         (Update::DeleteSecret, 0) => Response::error(ErrorCode::Absent, "no such secret"),
         (Update::DeleteCertificate, 0) => Response::error(ErrorCode::Absent, "no such certificate"),
+        (Update::DeleteHostName, 0) => Response::error(ErrorCode::Absent, "no such host name"),
         (_, 0) => receipt("unchanged", unconfirmed),
         _ => receipt("changed", unconfirmed),
     }

@@ -137,6 +137,9 @@ pub const DEFINITION: Definition = Definition {
         item("GET", "/v1/certificates", &Operation::Query(Query::Certificates)),
         item("PUT", "/v1/certificates/NAME", &Operation::Update(Update::PutCertificate)),
         item("DELETE", "/v1/certificates/NAME", &Operation::Update(Update::DeleteCertificate)),
+        item("GET", "/v1/host-names", &Operation::Query(Query::HostNames)),
+        item("PUT", "/v1/host-names/NAME", &Operation::Update(Update::PutHostName)),
+        item("DELETE", "/v1/host-names/NAME", &Operation::Update(Update::DeleteHostName)),
     ],
     ..Definition::new("security", Area::Security, ServiceId::new(13), |start| {
         Ok(Some(Box::new(Security::new(&start))))

@@ -37,6 +37,8 @@ pub(crate) enum Update {
     DeleteSecret,
     PutCertificate,
     DeleteCertificate,
+    PutHostName,
+    DeleteHostName,
 }
 
 /// What a query shows.
@@ -51,6 +53,7 @@ pub(crate) enum Query {
     User,
     Secrets,
     Certificates,
+    HostNames,
     Audit,
     Refusals,
 }

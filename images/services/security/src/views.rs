@@ -59,6 +59,9 @@ impl Security {
                     it.expires().saturating_sub(self.unix_seconds(now)) / SECONDS_PER_DAY
                 })
                 .build(),
+            Query::HostNames => Listing::of(&state.additions.host_names)
+                .column("name", |it| Value::text(it))
+                .build(),
             Query::Audit => self.audit(number("after", &first, 0..=u64::MAX)?.unwrap_or(0)),
             Query::Refusals => self.refusals(now),
         };

@@ -1,6 +1,7 @@
 //! The commands that keep strangers out of a cluster. They always talk to it with TLS.
 
 mod authority;
+mod host_names;
 mod identity;
 mod lock;
 mod master;
@@ -47,6 +48,10 @@ pub(crate) enum Command {
     ///
     /// The files, or standard input, have the certificate, its issuers, and its P-256 or P-384 key in PEM.
     Certificate(stores::Request),
+    /// List, set or remove further host names and addresses in the nodes' built-in certificates
+    ///
+    /// Clients need them to reach the nodes through a load balancer, or by a name of your own.
+    HostName(host_names::Request),
     /// Print the certificate of the cluster's authority, or replace the authority
     ///
     /// After 'rotate', clients may trust the old authority or the new one. Give them the new file, and then
@@ -73,6 +78,7 @@ impl Command {
             Self::User(request) => request.run(target),
             Self::Secret(request) => request.run(target, stores::SECRETS),
             Self::Certificate(request) => request.run(target, stores::CERTIFICATES),
+            Self::HostName(request) => request.run(target),
             Self::Ca(request) => request.run(&Session::connect(target)?),
             Self::Key(request) => request.run(target),
             Self::Identity(options) => options.run(target),

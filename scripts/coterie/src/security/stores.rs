@@ -44,7 +44,7 @@ pub(crate) struct Request {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-enum Action {
+pub(super) enum Action {
     List,
     Set,
     Remove,

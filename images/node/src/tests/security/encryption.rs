@@ -182,3 +182,23 @@ fn an_own_certificate_is_shown_for_an_address_of_the_node() {
         world.call_as(TOKEN, "PUT /v1/certificates/own", pem(&[Name::Uri("a:b".into())]));
     assert!(nameless.status == 400 && nameless.body.contains("no IPv4 address"));
 }
+
+#[test]
+fn the_owner_adds_names_and_addresses_to_the_certificate_of_the_node() {
+    let mut world = locked();
+    let reached = |world: &mut World| {
+        ["db.example.com", "192.0.2.7"].map(|it| is_reached(world, it, &client().anchors))
+    };
+    assert_eq!(reached(&mut world), [false, false]);
+    world.administer("PUT /v1/host-names/DB.example.com", "");
+    world.administer("PUT /v1/host-names/192.0.2.7", "");
+    assert_eq!(reached(&mut world), [true, true]);
+    assert_eq!(world.administer("GET /v1/host-names", "")[1]["name"], "db.example.com");
+    world.administer("DELETE /v1/host-names/db.example.com", "");
+    assert_eq!(reached(&mut world), [false, true]);
+    for wrong in ["*.example.com", "a..b", "-a", "300.1.1.1", "::1", "0.0.0.0"] {
+        let answer = world.call_as(TOKEN, &format!("PUT /v1/host-names/{wrong}"), "");
+        assert_eq!(answer.status, 400, "{wrong}");
+    }
+    assert_eq!(world.call_as(TOKEN, "DELETE /v1/host-names/a", "").status, 404);
+}
