@@ -409,6 +409,32 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/client-authorities:
+    get:
+      summary: The authorities whose client certificates log in users
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ClientAuthority"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/client-authorities/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Creates or replaces an authority, from its certificates in PEM
+      requestBody:
+        required: true
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes an authority
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -2073,6 +2099,13 @@ components:
       type: object
       properties:
         name: {type: string}
+    ClientAuthority:
+      type: object
+      properties:
+        name: {type: string}
+        subjects: {type: string}
+        expires_unix_seconds: {type: integer}
+        days_left: {type: integer}
     OwnCertificate:
       type: object
       properties:

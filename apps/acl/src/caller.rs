@@ -66,6 +66,8 @@ pub struct Transport {
     pub is_encrypted: bool,
     /// The fingerprint of the client's certificate, if the client has shown one.
     pub fingerprint: Option<crypto::Digest>,
+    /// The login of the user that the certificate names, if a trusted authority has issued it.
+    pub vouched: Option<Login>,
 }
 
 /// Maximum number of refusals that wait to be recorded.

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use base::codec::{Codec, Decoded, Reader, Writer, ensure};
 use crypto::Digest;
 
-use crate::{ADMIN, Caller, Credential, CredentialLogin, DEFAULT, Grant, Login, Rule, User};
+use crate::{
+    ADMIN, Caller, Credential, CredentialLogin, DEFAULT, Grant, Login, Rule, Transport, User,
+};
 
 /// Maximum number of users.
 pub const USERS_MAX: usize = 256;
@@ -174,6 +176,26 @@ impl Policy {
         self.user(login).map(|_| login)
     }
 
+    /// Checks the certificate of a connection: a user lists it, or else a trusted authority vouches for it.
+    pub fn authenticate_transport(&self, transport: Transport) -> Option<Login> {
+        let listed = self.authenticate_certificate(transport.fingerprint?);
+        listed.or(transport.vouched.filter(|login| self.user(*login).is_some()))
+    }
+
+    /// The login for a client whose certificate from a trusted authority has this name.
+    pub fn login_of_name(&self, name: &str) -> Option<Login> {
+        self.named(name).filter(|user| can_be_vouched_for(user)).map(|user| user.login)
+    }
+
+    /// An authority is no longer trusted. A request does not say who has vouched for its user, so this
+    /// revokes the requests in progress of all users for whom an authority can vouch.
+    pub fn revoke_vouched(&mut self) {
+        for user in self.users.iter_mut().filter(|user| can_be_vouched_for(user)) {
+            Arc::make_mut(user).narrowed = self.revision + 1;
+        }
+        self.note_change();
+    }
+
     /// Applies rules to a user, which is created if necessary. Returns whether that has changed anything.
     ///
     /// # Errors
@@ -279,6 +301,11 @@ impl Policy {
             }
         }
     }
+}
+
+/// Every cluster has the two built-in users, and an authority may have issued such common names to anybody.
+fn can_be_vouched_for(user: &User) -> bool {
+    user.name != ADMIN && user.name != DEFAULT
 }
 
 fn login_by_hash(user: &User, hash: Digest, token: Option<Digest>) -> Option<Login> {

@@ -1,9 +1,11 @@
 //! The part of the state that came with [`CERTIFICATES_VERSION`](crate::CERTIFICATES_VERSION).
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::record;
+use tls::Certificate;
 
 use crate::Refused;
 
@@ -21,11 +23,36 @@ pub struct Additions {
     pub by_address: Vec<String>,
     /// Further host names and addresses in the certificates of all nodes. Invariant: sorted, and at most 32.
     pub host_names: Vec<String>,
+    /// The authorities whose client certificates name users. Invariant: sorted by name.
+    pub client_authorities: Vec<Arc<ClientAuthority>>,
 }
 
-record!(Additions { by_address, host_names });
+record!(Additions { by_address, host_names, client_authorities });
+
+/// An authority outside the cluster. A client certificate from it logs in the user with its common name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClientAuthority {
+    /// The name that the owner has given the authority.
+    pub name: String,
+    /// The certificates, each of which is trusted.
+    pub certificates: Vec<Certificate>,
+}
+
+record!(ClientAuthority { name, certificates });
+
+impl ClientAuthority {
+    /// The earliest date at which one of the certificates expires, in seconds since 1970.
+    pub fn expires(&self) -> u64 {
+        self.certificates.iter().filter_map(|it| Some(*it.validity()?.end())).min().unwrap_or(0)
+    }
+}
 
 impl Additions {
+    /// The certificates of all authorities for clients.
+    pub fn client_anchors(&self) -> impl Iterator<Item = &Certificate> {
+        self.client_authorities.iter().flat_map(|it| &it.certificates)
+    }
+
     /// Returns whether the name is new. After an error, the additions must be dropped.
     pub(crate) fn add_host_name(&mut self, name: &str) -> Result<bool, Refused> {
         let is_new = set_listed(&mut self.host_names, name, true);

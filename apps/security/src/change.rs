@@ -12,8 +12,8 @@ use crypto::Digest;
 
 use crate::additions::set_listed;
 use crate::{
-    Additions, Anchor, CERTIFICATES_MAX_BYTES, Members, Origin, OwnCertificate, Resealed,
-    SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
+    Additions, Anchor, CERTIFICATES_MAX_BYTES, ClientAuthority, Members, Origin, OwnCertificate,
+    Resealed, SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
 };
 
 const ACTOR_MAX_BYTES: usize = 64;
@@ -81,6 +81,10 @@ pub enum Action {
     AddHostName(String),
     /// Removes what [`Action::AddHostName`] has added.
     DeleteHostName(String),
+    /// Creates or replaces an authority for clients.
+    PutClientAuthority(ClientAuthority),
+    /// Deletes the authority for clients with this name.
+    DeleteClientAuthority(String),
 }
 
 choice!(Action {
@@ -101,6 +105,8 @@ choice!(Action {
     15 => PutCertificateForAddresses(certificate),
     16 => AddHostName(name),
     17 => DeleteHostName(name),
+    18 => PutClientAuthority(authority),
+    19 => DeleteClientAuthority(name),
 });
 
 /// Why a command has changed nothing.
@@ -137,6 +143,13 @@ impl State {
         let count = next.act(action)?;
         if count > 0 {
             next.check_additions()?;
+            if !self
+                .additions
+                .client_anchors()
+                .all(|old| next.additions.client_anchors().any(|it| it == old))
+            {
+                Arc::make_mut(&mut next.policy).revoke_vouched();
+            }
             next.trail.append(unix_ms, actor, action.describe());
         }
         *self = next;
@@ -188,6 +201,12 @@ impl State {
             }
             Action::AddHostName(name) => additions.add_host_name(name)?,
             Action::DeleteHostName(name) => set_listed(&mut additions.host_names, name, false),
+            Action::PutClientAuthority(new) => {
+                put(&mut additions.client_authorities, new, |it| &it.name, CERTIFICATES_MAX_BYTES)?
+            }
+            Action::DeleteClientAuthority(name) => {
+                additions.client_authorities.extract_if(.., |it| it.name == *name).count() > 0
+            }
             Action::Rotate { .. } if authorities.previous.is_some() => false,
             Action::Rotate { origin, domain } => {
                 authorities.domain = Some(*domain);
@@ -237,6 +256,9 @@ impl Action {
             Action::PutCertificate(it) if !it.has_p256_key() => Some("P-384 keys"),
             Action::PutCertificateForAddresses(_) => Some("certificates for an IP address"),
             Action::AddHostName(_) | Action::DeleteHostName(_) => Some("further host names"),
+            Action::PutClientAuthority(_) | Action::DeleteClientAuthority(_) => {
+                Some("authorities for clients")
+            }
             _ => None,
         }
     }
@@ -266,6 +288,8 @@ impl Action {
             Action::DeleteCertificate(name) => format!("delete certificate {name}"),
             Action::AddHostName(name) => format!("set host name {name}"),
             Action::DeleteHostName(name) => format!("delete host name {name}"),
+            Action::PutClientAuthority(it) => format!("set client authority {}", it.name),
+            Action::DeleteClientAuthority(name) => format!("delete client authority {name}"),
             Action::Rotate { origin: Origin { key: Some(key), .. }, .. } => {
                 format!("rotate the authority, under the master key {key}")
             }

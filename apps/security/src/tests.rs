@@ -235,3 +235,26 @@ fn additions_share_the_room_of_the_certificates() {
     let mut state = State::default();
     assert_eq!([apply(&mut state, name), apply(&mut state, large)], [Ok(1), full]);
 }
+
+#[test]
+fn an_authority_that_is_dropped_revokes_the_requests_of_its_users() {
+    let mut state = State::default();
+    apply(&mut state, Action::SetUser { name: "shop".into(), rules: rules("on") }).unwrap();
+    assert!(["admin", "default", "bank"].iter().all(|it| state.policy.login_of_name(it).is_none()));
+    let put = |all: &[u8]| {
+        let certificates = all.iter().map(|it| Certificate(vec![*it])).collect();
+        Action::PutClientAuthority(ClientAuthority { name: "a".into(), certificates })
+    };
+    for (action, is_honoured) in [
+        (put(&[1]), true),
+        (put(&[2, 1]), true),
+        (put(&[2]), false),
+        (Action::DeleteClientAuthority("a".into()), false),
+    ] {
+        let logins = [state.policy.login_of_name("shop").unwrap(), acl::Login::OWNER];
+        let grants = logins.map(|it| state.policy.caller(it).unwrap().grant);
+        assert!(action.unsupported(10).is_some());
+        assert_eq!([apply(&mut state, action.clone()), apply(&mut state, action)], [Ok(1), Ok(0)]);
+        assert_eq!(grants.map(|it| state.policy.honours(it)), [is_honoured, true]);
+    }
+}

@@ -14,6 +14,7 @@ mod protocol;
 mod redis;
 mod stacks;
 mod streams;
+mod vouching;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

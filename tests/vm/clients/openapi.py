@@ -221,6 +221,7 @@ def security(cluster, folder):
     pem = subprocess.check_output(["openssl", *make.split(), "subjectAltName=DNS:a.test"])
     cluster.ask("put", "/v1/certificates/own", pem)
     cluster.ask("put", "/v1/host-names/b.test")
+    cluster.ask("put", "/v1/client-authorities/company", pem)
     cluster.ask("put", "/v1/security/key", (folder / "keys/node-1.link").read_bytes())
     cluster.ask("put", "/v1/security/rotation")
     cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)
@@ -228,7 +229,7 @@ def security(cluster, folder):
     cluster.ask("put", "/v1/security/lock")
     cluster.get("/v1/users", status=403)
     cluster.ask("delete", "/v1/security/lock", tls=authority)
-    certificates = ["/v1/certificates/own", "/v1/host-names/b.test"]
+    certificates = ["/v1/certificates/own", "/v1/host-names/b.test", "/v1/client-authorities/company"]
     return ["/v1/users/shop", "/v1/secrets/db", *certificates, "/v1/security/rotation"]
 
 

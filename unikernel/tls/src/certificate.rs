@@ -9,7 +9,7 @@ use core::ops::RangeInclusive;
 use base::codec::record;
 use base64ct::{Base64, Encoding};
 use crypto::Digest;
-use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier, UtcTime};
+use der::asn1::{AnyRef, BitStringRef, GeneralizedTime, ObjectIdentifier, UtcTime};
 use der::{Decode, SliceReader, Tag, TagNumber, Tagged};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -17,6 +17,7 @@ use webpki::EndEntityCert;
 
 use crate::chain::{ChainCheck, Purpose};
 use crate::issuing::oid;
+use crate::signatures::is_supported;
 use crate::{Invalid, Key};
 
 /// An X.509 certificate in DER.
@@ -30,6 +31,9 @@ const SIGNED_PART: usize = 0;
 /// The index of `validity` in the signed part. It follows the version, the serial number, the algorithm and
 /// the issuer.
 const VALIDITY: usize = 4;
+/// The indices of the fields that follow `validity`.
+const SUBJECT: usize = 5;
+const PUBLIC_KEY: usize = 6;
 /// The indices of the dates in `validity`.
 const NOT_BEFORE: usize = 0;
 const NOT_AFTER: usize = 1;
@@ -102,6 +106,38 @@ impl Certificate {
         let names = self.extension(oid::SUBJECT_ALTERNATIVE_NAME).into_iter().flat_map(elements);
         let addresses = names.filter(|it| it.tag() == IP_ADDRESS);
         addresses.flat_map(|it| <[u8; 4]>::try_from(it.value())).map(Ipv4Addr::from).collect()
+    }
+
+    /// The common name of the subject; `None` unless the subject has exactly one.
+    pub fn common_name(&self) -> Option<&str> {
+        let attributes = elements(element(self.signed_part()?, SUBJECT)?).flat_map(elements);
+        let mut names = attributes.filter(|it| is_named(*it, oid::COMMON_NAME));
+        let value = element(names.next().filter(|_| names.next().is_none())?, 1)?;
+        let is_text =
+            matches!(value.tag(), Tag::Utf8String | Tag::PrintableString | Tag::Ia5String);
+        str::from_utf8(value.value()).ok().filter(|_| is_text)
+    }
+
+    /// Checks that this is the certificate of an authority whose signatures can be verified.
+    ///
+    /// # Errors
+    /// If it is not.
+    pub fn check_authority(&self) -> Result<(), Invalid> {
+        let flag = self.extension(oid::BASIC_CONSTRAINTS).and_then(|it| element(it, 0));
+        let has_good_key = || {
+            let info = element(self.signed_part()?, PUBLIC_KEY)?;
+            let key = element(info, 1)?.decode_as::<BitStringRef<'_>>().ok()?;
+            Some(is_supported(element(info, 0)?.value(), key.as_bytes()?))
+        };
+        if webpki::anchor_from_trusted_cert(&self.der()).is_err() {
+            Err(Invalid::Certificate)
+        } else if flag.and_then(|it| it.decode_as().ok()) != Some(true) {
+            Err(Invalid::NoAuthority)
+        } else if has_good_key() != Some(true) {
+            Err(Invalid::AuthorityKey)
+        } else {
+            Ok(())
+        }
     }
 
     fn signed_part(&self) -> Option<AnyRef<'_>> {

@@ -4,6 +4,7 @@
 //! call. But it asks for them in the same order each time, so each step here repeats the search with the
 //! verdicts of the earlier steps, and adds one.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -23,6 +24,8 @@ use crate::signatures::SIGNATURES;
 const INTERMEDIATES_MAX: usize = 3;
 /// Enough for the longest chain, and a few wrong turns among issuers with the same name.
 const SIGNATURES_MAX: usize = 8;
+/// The limit of RFC 5280 for a common name in ASCII.
+const NAME_MAX_BYTES: usize = 64;
 
 /// The side of the connection that a certificate is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +39,8 @@ pub(crate) enum Purpose {
 pub struct Voucher {
     /// The fingerprint of the authority's certificate.
     pub authority: Digest,
+    /// The common name in the peer's certificate, if that has exactly one of a legal length.
+    pub name: Option<String>,
 }
 
 /// Whether an authority vouches for a peer, or why none does.
@@ -111,6 +116,8 @@ impl ChainCheck {
         chain: &[Certificate],
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> Result<Voucher, webpki::Error> {
+        let name = chain.first().and_then(Certificate::common_name);
+        let name = name.filter(|it| it.len() <= NAME_MAX_BYTES).map(String::from);
         let chain = Vec::from_iter(chain.iter().take(1 + INTERMEDIATES_MAX).map(Certificate::der));
         let (leaf, intermediates) = chain.split_first().ok_or(webpki::Error::BadDer)?;
         let leaf = EndEntityCert::try_from(leaf)?;
@@ -128,7 +135,10 @@ impl ChainCheck {
         let path =
             leaf.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None)?;
         let place = anchors.iter().position(|it| it == path.anchor());
-        Ok(Voucher { authority: Digest::of(files[place.ok_or(webpki::Error::UnknownIssuer)?]) })
+        Ok(Voucher {
+            authority: Digest::of(files[place.ok_or(webpki::Error::UnknownIssuer)?]),
+            name,
+        })
     }
 }
 

@@ -44,11 +44,11 @@ mod tag {
 pub(crate) mod oid {
     use der::asn1::ObjectIdentifier as Oid;
 
-    pub(super) const COMMON_NAME: Oid = Oid::new_unwrap("2.5.4.3");
+    pub(crate) const COMMON_NAME: Oid = Oid::new_unwrap("2.5.4.3");
     pub(super) const SUBJECT_KEY_IDENTIFIER: Oid = Oid::new_unwrap("2.5.29.14");
     pub(super) const KEY_USAGE: Oid = Oid::new_unwrap("2.5.29.15");
     pub(crate) const SUBJECT_ALTERNATIVE_NAME: Oid = Oid::new_unwrap("2.5.29.17");
-    pub(super) const BASIC_CONSTRAINTS: Oid = Oid::new_unwrap("2.5.29.19");
+    pub(crate) const BASIC_CONSTRAINTS: Oid = Oid::new_unwrap("2.5.29.19");
     pub(super) const AUTHORITY_KEY_IDENTIFIER: Oid = Oid::new_unwrap("2.5.29.35");
     pub(super) const EXTENDED_KEY_USAGE: Oid = Oid::new_unwrap("2.5.29.37");
     pub(super) const SERVER_AUTHENTICATION: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.3.1");

@@ -107,6 +107,12 @@ pub enum Invalid {
          ('openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256' makes the request)"
     )]
     RsaKey,
+    /// A certificate may not sign others.
+    #[error("a certificate is not that of an authority: its basic constraints lack CA:TRUE")]
+    NoAuthority,
+    /// The signatures of an authority cannot be verified.
+    #[error("the key of an authority must be of P-256, P-384, or RSA with 2048 to 4096 bits")]
+    AuthorityKey,
     /// The key does not belong to the certificate.
     #[error("the key does not belong to the first certificate")]
     Mismatch,

@@ -116,6 +116,12 @@ fn rsa_key(key: &[u8]) -> Option<PublicKey> {
     PublicKey::new_with_size_limits(modulus, exponent, RSA_BITS).ok()
 }
 
+/// Whether signatures can be verified with a public key of the kind that has this encoded identifier.
+pub(crate) fn is_supported(kind: &[u8], key: &[u8]) -> bool {
+    [alg_id::ECDSA_P256, alg_id::ECDSA_P384].iter().any(|it| it.as_ref() == kind)
+        || kind == alg_id::RSA_ENCRYPTION.as_ref() && rsa_key(key).is_some()
+}
+
 impl SignatureVerificationAlgorithm for Algorithm {
     fn verify_signature(
         &self,

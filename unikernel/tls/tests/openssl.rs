@@ -281,3 +281,35 @@ fn the_addresses_in_a_certificate_are_read() {
     folder.make("b", P256, "");
     assert!(folder.certificate("b").addresses().is_empty());
 }
+
+#[test]
+fn an_authority_vouches_for_the_one_name_of_a_client() {
+    let folder = usual();
+    folder.make("issuer", P384, "-CA root.pem -CAkey root.key");
+    let vouch = |options: &str| {
+        folder.issue("shop", P256, "issuer", options);
+        let own = "-cert shop.pem -key shop.key -cert_chain issuer.pem";
+        let voucher = folder.accept(folder.session(), own).unwrap().voucher().cloned().unwrap();
+        voucher.map(|it| it.name).map_err(|it| it.to_string())
+    };
+    assert_eq!(vouch("-addext extendedKeyUsage=clientAuth"), Ok(Some("shop".into())));
+    assert_eq!([vouch("-subj /CN=shop/CN=bank"), vouch("-subj /O=shop")], [Ok(None), Ok(None)]);
+    assert!(vouch("-addext extendedKeyUsage=serverAuth").unwrap_err().contains("key usage"));
+    // A client's own certificate cannot vouch for another name.
+    folder.issue("bank", P256, "client", "");
+    let own = "-cert bank.pem -key bank.key -cert_chain client.pem";
+    assert!(matches!(folder.accept(folder.session(), own).unwrap().voucher(), Some(Err(_))));
+}
+
+#[test]
+fn only_a_usable_authority_is_taken() {
+    let folder = usual();
+    assert_eq!(folder.certificate("client").check_authority(), Err(Invalid::NoAuthority));
+    for (kind, is_good) in
+        [(P256, true), (P384, true), ("rsa:2048", true), ("rsa:1024", false), ("ed25519", false)]
+    {
+        folder.make("root", kind, "");
+        let expected = if is_good { Ok(()) } else { Err(Invalid::AuthorityKey) };
+        assert_eq!(folder.certificate("root").check_authority(), expected, "{kind}");
+    }
+}

@@ -57,13 +57,10 @@ impl LastLogin {
             return Ok(caller.clone());
         }
         let login = match token {
-            [] => {
-                let by_certificate =
-                    peer.fingerprint.and_then(|it| policy.authenticate_certificate(it));
-                by_certificate
-                    .or((!facts.needs_user).then_some(Login::ANONYMOUS))
-                    .ok_or(Error::NoUser)
-            }
+            [] => policy
+                .authenticate_transport(peer)
+                .or((!facts.needs_user).then_some(Login::ANONYMOUS))
+                .ok_or(Error::NoUser),
             _ => login_of(token, policy, facts.token).ok_or(Error::InvalidToken),
         };
         Error::NoLeader.unless(!facts.is_owner_only || login == Ok(Login::OWNER))?;

@@ -69,8 +69,8 @@ impl KvService {
     }
 
     /// Records that a connection has established TLS, before its first command. A certificate logs it in.
-    pub fn handle_encrypted(&mut self, client: ClientId, fingerprint: Option<Digest>) {
-        let login = fingerprint.and_then(|it| self.machine.policy().authenticate_certificate(it));
+    pub fn handle_encrypted(&mut self, client: ClientId, peer: acl::Transport) {
+        let login = self.machine.policy().authenticate_transport(peer);
         if let Some(known) = self.clients.get_mut(&client) {
             known.is_encrypted = true;
             known.login = login.unwrap_or(Login::ANONYMOUS);

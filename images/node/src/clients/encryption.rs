@@ -14,10 +14,11 @@ use base::{Duration, Instant};
 use kv::KvService;
 use net::host::{ConnectionId, HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
-use tls::{Name, Server, Session};
+use tls::{Certificate, Name, Server, Session};
 
 use super::failures::Failures;
 use super::identities::Identities;
+use super::vouching::{ClientAuthorities, complaint};
 use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::statistics::TlsCounts;
 use crate::web::transport_of;
@@ -51,7 +52,7 @@ struct OwnServer {
 
 impl OwnServer {
     /// `names` begins with the [`FIXED_HOSTS`], and ends with the addresses of the NICs.
-    fn new(names: Vec<Name>, issuer: &mut Issuer) -> OwnServer {
+    fn new(names: Vec<Name>, issuer: &mut Issuer, trusted: &[Certificate]) -> OwnServer {
         // A client does not say which address it has connected to, and a router may have replaced that. So
         // all clients without a name get one certificate, preferably for the address of a NIC.
         let addresses =
@@ -61,7 +62,7 @@ impl OwnServer {
         let mut hosts = issuer.owned();
         hosts.extend(issuer.owned_for(&addresses).map(|identity| (String::new(), identity)));
         // HTTP/1.1 comes first, because browsers offer both, and the HTTP port takes only gRPC with HTTP/2.
-        let server = Server::new(issuer.identity(&names), hosts, &["http/1.1", "h2"], &[]);
+        let server = Server::new(issuer.identity(&names), hosts, &["http/1.1", "h2"], trusted);
         OwnServer { server, names }
     }
 }
@@ -89,6 +90,7 @@ pub(super) struct Encryption {
     /// Created for the first client, and again when its certificate is out of date.
     own: Option<OwnServer>,
     pub(super) identities: Identities,
+    client_authorities: ClientAuthorities,
     /// The names of this node beside the addresses of its NICs.
     hosts: Vec<String>,
     /// The date at which the node's clock began, in milliseconds since 1970.
@@ -136,7 +138,7 @@ impl Encryption {
     }
 
     /// Begins a session with the node's own certificate. Returns `None` if the node has no key.
-    fn accept(&mut self, stacks: &[(service::Nic, HostStack)]) -> Option<Session> {
+    fn accept(&mut self, stacks: &[(service::Nic, HostStack)], date: u64) -> Option<Session> {
         let issuer = self.issuer.as_mut()?;
         let name =
             |host: &str| host.parse().map_or_else(|_| Name::Host(host.into()), Name::Address);
@@ -145,8 +147,12 @@ impl Encryption {
         let mut names = Vec::from_iter(hosts.map(name));
         names.extend(stacks.iter().filter_map(|(_, stack)| stack.address()).map(Name::Address));
         self.own.take_if(|own| own.names != names);
-        let own = self.own.get_or_insert_with(|| OwnServer::new(names, issuer));
-        Some(own.server.accept(issuer.random()))
+        let own = self.own.get_or_insert_with(|| {
+            OwnServer::new(names, issuer, &self.client_authorities.certificates)
+        });
+        let mut session = own.server.accept(issuer.random());
+        self.client_authorities.prepare(&mut session, date);
+        Some(session)
     }
 }
 
@@ -166,11 +172,23 @@ impl Clients {
         self.encryption.failures.poll_line()
     }
 
-    /// Follows a change of the certificates or of the authority.
+    /// Follows a change of the certificates or of the authorities. Ends the connections of clients whose
+    /// authority is no longer trusted.
     pub(crate) fn set_security(&mut self, state: &Arc<State>) {
         self.gate.host_names.clone_from(&state.additions.host_names);
         if let Some(issuer) = &mut self.encryption.issuer {
             issuer.set_state(state);
+        }
+        let authorities = &mut self.encryption.client_authorities;
+        if authorities.follow(state) {
+            for &ConnectionKey { nic, id } in self.keys.values() {
+                let stack = stack_mut(&mut self.stacks, nic);
+                if let Some(stack) =
+                    stack.filter(|it| it.session(id).is_some_and(|it| authorities.disown(it)))
+                {
+                    stack.abort(id);
+                }
+            }
         }
     }
 
@@ -314,7 +332,7 @@ impl Clients {
                 .issuer
                 .as_mut()
                 .and_then(|issuer| encryption.identities.accept(socket, it, issuer, date)),
-            None => encryption.accept(&self.stacks),
+            None => encryption.accept(&self.stacks, date),
         };
         let stack = stack_mut(&mut self.stacks, nic)?;
         let Some(session) = session else {
@@ -370,28 +388,44 @@ impl Clients {
             }
             return None;
         }
-        let session = stack.session(id)?;
-        if was_shaking && !session.is_handshaking() {
+        if was_shaking && !stack.session(id)?.is_handshaking() {
             self.encryption.counts.established += 1;
-            match self.connections.get(&socket)? {
-                Client::Protocol { id: client, connection } => {
-                    self.protocols.handle_encrypted(
-                        connection,
-                        *client,
-                        transport_of(stack, id),
-                        kv,
-                    );
-                }
-                Client::Service { .. } => {
-                    let chain = stack.take_peer(id);
-                    let voucher = stack.session(id)?.voucher().and_then(|it| it.as_ref().ok());
-                    let Encryption { identities, issuer, .. } = &mut self.encryption;
-                    identities.conclude(socket, &chain, voucher, issuer.as_mut()?);
-                    self.note_connected(socket);
-                    return Some(());
-                }
+            self.conclude_handshake(socket, kv, now)?;
+        }
+        Some(())
+    }
+
+    /// Tells the owner of a connection who its peer is. Returns `None` if the connection ends instead.
+    fn conclude_handshake(
+        &mut self,
+        socket: ConnectionKey,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<()> {
+        let ConnectionKey { nic, id } = socket;
+        let stack = stack_mut(&mut self.stacks, nic)?;
+        let chain = stack.take_peer(id);
+        let session = stack.session(id)?;
+        let Encryption { identities, issuer, client_authorities, failures, .. } =
+            &mut self.encryption;
+        match self.connections.get(&socket)? {
+            // The authority was removed during the handshake.
+            Client::Protocol { .. } if client_authorities.disown(session) => {
+                stack.abort(id);
+                return None;
             }
-            stack.take_peer(id);
+            Client::Protocol { id: client, connection } => {
+                let transport = transport_of(stack, id, &self.gate.policy);
+                if let Some(text) = complaint(session, transport, &self.gate.policy) {
+                    failures.note(text, now);
+                }
+                self.protocols.handle_encrypted(connection, *client, transport, kv);
+            }
+            Client::Service { .. } => {
+                let voucher = session.voucher().and_then(|it| it.as_ref().ok());
+                identities.conclude(socket, &chain, voucher, issuer.as_mut()?);
+                self.note_connected(socket);
+            }
         }
         Some(())
     }

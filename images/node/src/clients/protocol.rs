@@ -127,7 +127,7 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     /// How the client is connected.
     pub(super) fn transport(&self) -> Transport {
-        transport_of(self.stack, self.socket.id)
+        transport_of(self.stack, self.socket.id, &self.gate.policy)
     }
 }
 

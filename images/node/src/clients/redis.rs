@@ -42,7 +42,7 @@ impl Protocol for RedisServer {
     }
 
     fn handle_encrypted(&mut self, client: ClientId, peer: Transport, kv: &mut KvService) {
-        kv.handle_encrypted(client, peer.fingerprint);
+        kv.handle_encrypted(client, peer);
     }
 
     #[inline(always)]
@@ -80,7 +80,8 @@ impl Protocol for RedisServer {
         let Some(ClientLogin { address, login, is_encrypted }) = kv.login_of(client) else {
             return;
         };
-        let transport = Transport { address: Some(address.ip()), is_encrypted, fingerprint: None };
+        let transport =
+            Transport { address: Some(address.ip()), is_encrypted, ..Transport::default() };
         list.note(Self::NAME, transport, login, now);
     }
 }

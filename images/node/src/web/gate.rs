@@ -182,7 +182,7 @@ impl Gate {
                 .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
             self.policy.authenticate_bearer(token.trim().as_bytes(), self.access.token)
         });
-        by_token.or_else(|| self.policy.authenticate_certificate(transport.fingerprint?))
+        by_token.or_else(|| self.policy.authenticate_transport(transport))
     }
 
     /// Checks that there is a user, and that it has a permission.

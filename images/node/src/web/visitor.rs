@@ -3,18 +3,20 @@
 use alloc::format;
 use alloc::string::String;
 
-use acl::{Caller, Transport};
+use acl::{Caller, Policy, Transport};
 use base::NodeId;
 use net::host::{ConnectionId, HostStack};
 use net::http::Request;
 
 /// How the client of a connection is connected.
-pub(crate) fn transport_of(stack: &HostStack, id: ConnectionId) -> Transport {
+pub(crate) fn transport_of(stack: &HostStack, id: ConnectionId, policy: &Policy) -> Transport {
     let session = stack.session(id);
+    let name = session.and_then(|it| it.voucher()?.as_ref().ok()?.name.as_deref());
     Transport {
         address: stack.remote(id).map(|it| it.ip()),
         is_encrypted: session.is_some(),
         fingerprint: session.and_then(tls::Session::fingerprint),
+        vouched: name.and_then(|it| policy.login_of_name(it)),
     }
 }
 

@@ -8,7 +8,9 @@ use acl::{Login, Rule};
 use base::{Host, Instant, NodeId};
 use bytes::Bytes;
 use crypto::{Digest, LinkKey, SealingKey};
-use security::{Action, Origin, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret};
+use security::{
+    Action, ClientAuthority, Origin, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret,
+};
 use service::{ErrorCode, Response, ServiceError, invalid};
 use shell::{Record, Value};
 use tls::{Certificate, Invalid, Key};
@@ -18,6 +20,8 @@ use crate::{Keys, NO_KEY, Security, numbers};
 
 /// An error quotes so much of an invalid rule.
 const SHOWN_RULE_MAX_BYTES: usize = 128;
+/// A longer file is probably a bundle of public authorities, from which anybody gets certificates.
+const AUTHORITY_CERTIFICATES_MAX: usize = 8;
 const IN_CLEAR: &str =
     "the serial line is logged, so give the password as #HASH, with its SHA-256 hash";
 const STILL_NEEDED: ServiceError = ServiceError::new(
@@ -87,6 +91,11 @@ impl Security {
             Update::DeleteCertificate => Action::DeleteCertificate(name),
             Update::PutHostName => Action::AddHostName(host_name(&name)?),
             Update::DeleteHostName => Action::DeleteHostName(host_name(&name)?),
+            Update::PutClientAuthority => {
+                let certificates = read_authorities(body, self.unix_seconds(now))?;
+                Action::PutClientAuthority(ClientAuthority { name, certificates })
+            }
+            Update::DeleteClientAuthority => Action::DeleteClientAuthority(name),
         })
     }
 
@@ -146,18 +155,36 @@ fn read_certificate(pem: &[u8]) -> Result<(Vec<Certificate>, Key), Invalid> {
 }
 
 fn check_certificate(certificate: &OwnCertificate, unix_seconds: u64) -> Result<(), &'static str> {
-    let is_valid = |it: &Certificate| {
-        it.validity().is_some_and(|validity| is_current(&validity, unix_seconds))
-    };
     if certificate.hosts().next().is_none() && certificate.addresses().is_empty() {
         Err(
             "the certificate has no DNS name and no IPv4 address among its subject's alternative names",
         )
-    } else if !certificate.chain.iter().all(is_valid) {
-        Err("a certificate has expired, or is not valid yet, by the date of the cluster")
     } else {
-        Ok(())
+        check_dates(&certificate.chain, unix_seconds)
     }
+}
+
+fn check_dates(all: &[Certificate], unix_seconds: u64) -> Result<(), &'static str> {
+    let is_valid = |it: &Certificate| {
+        it.validity().is_some_and(|validity| is_current(&validity, unix_seconds))
+    };
+    if all.iter().all(is_valid) {
+        Ok(())
+    } else {
+        Err("a certificate has expired, or is not valid yet, by the date of the cluster")
+    }
+}
+
+fn read_authorities(pem: &[u8], unix_seconds: u64) -> Result<Vec<Certificate>, ServiceError> {
+    let all = Certificate::parse_all(pem).map_err(invalid)?;
+    if all.len() > AUTHORITY_CERTIFICATES_MAX {
+        return Err(invalid(format_args!(
+            "an authority has at most {AUTHORITY_CERTIFICATES_MAX} certificates"
+        )));
+    }
+    all.iter().try_for_each(Certificate::check_authority).map_err(invalid)?;
+    check_dates(&all, unix_seconds).map_err(invalid)?;
+    Ok(all)
 }
 
 /// The change that sets a certificate in a cluster of this version. Until an upgrade is finished, the owner
@@ -196,6 +223,9 @@ pub(crate) fn response(Applied { update, count }: Applied, unconfirmed: &[NodeId
         (Update::DeleteSecret, 0) => Response::error(ErrorCode::Absent, "no such secret"),
         (Update::DeleteCertificate, 0) => Response::error(ErrorCode::Absent, "no such certificate"),
         (Update::DeleteHostName, 0) => Response::error(ErrorCode::Absent, "no such host name"),
+        (Update::DeleteClientAuthority, 0) => {
+            Response::error(ErrorCode::Absent, "no such authority")
+        }
         (_, 0) => receipt("unchanged", unconfirmed),
         _ => receipt("changed", unconfirmed),
     }

@@ -140,6 +140,13 @@ pub const DEFINITION: Definition = Definition {
         item("GET", "/v1/host-names", &Operation::Query(Query::HostNames)),
         item("PUT", "/v1/host-names/NAME", &Operation::Update(Update::PutHostName)),
         item("DELETE", "/v1/host-names/NAME", &Operation::Update(Update::DeleteHostName)),
+        item("GET", "/v1/client-authorities", &Operation::Query(Query::ClientAuthorities)),
+        item("PUT", "/v1/client-authorities/NAME", &Operation::Update(Update::PutClientAuthority)),
+        item(
+            "DELETE",
+            "/v1/client-authorities/NAME",
+            &Operation::Update(Update::DeleteClientAuthority),
+        ),
     ],
     ..Definition::new("security", Area::Security, ServiceId::new(13), |start| {
         Ok(Some(Box::new(Security::new(&start))))

@@ -39,6 +39,8 @@ pub(crate) enum Update {
     DeleteCertificate,
     PutHostName,
     DeleteHostName,
+    PutClientAuthority,
+    DeleteClientAuthority,
 }
 
 /// What a query shows.
@@ -54,6 +56,7 @@ pub(crate) enum Query {
     Secrets,
     Certificates,
     HostNames,
+    ClientAuthorities,
     Audit,
     Refusals,
 }

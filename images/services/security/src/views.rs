@@ -62,6 +62,7 @@ impl Security {
             Query::HostNames => Listing::of(&state.additions.host_names)
                 .column("name", |it| Value::text(it))
                 .build(),
+            Query::ClientAuthorities => self.client_authorities(now),
             Query::Audit => self.audit(number("after", &first, 0..=u64::MAX)?.unwrap_or(0)),
             Query::Refusals => self.refusals(now),
         };
@@ -120,6 +121,20 @@ impl Security {
             .with("audit_hash", Value::text(hash))
             .with("anchored_record", (anchored > 0).then_some(anchored))
             .with("anchor_position", (anchored > 0).then_some(position))
+    }
+
+    fn client_authorities(&self, now: Instant) -> Listing {
+        Listing::of(&self.state.additions.client_authorities)
+            .column("name", |it| Value::text(&it.name))
+            .column("subjects", |it| {
+                let names = it.certificates.iter().map(|it| it.common_name().unwrap_or("?"));
+                Value::text(Vec::from_iter(names).join(", "))
+            })
+            .column("expires_unix_seconds", |it| it.expires())
+            .column("days_left", |it| {
+                it.expires().saturating_sub(self.unix_seconds(now)) / SECONDS_PER_DAY
+            })
+            .build()
     }
 
     fn audit(&self, after: u64) -> Listing {

@@ -52,6 +52,11 @@ pub(crate) enum Command {
     ///
     /// Clients need them to reach the nodes through a load balancer, or by a name of your own.
     HostName(host_names::Request),
+    /// List, set or remove authorities whose client certificates log in users
+    ///
+    /// The files, or standard input, have the authority's certificates in PEM. The common name of a client's
+    /// certificate is the name of its user, which must exist, and cannot be 'admin' or 'default'.
+    ClientCa(stores::Request),
     /// Print the certificate of the cluster's authority, or replace the authority
     ///
     /// After 'rotate', clients may trust the old authority or the new one. Give them the new file, and then
@@ -79,6 +84,7 @@ impl Command {
             Self::Secret(request) => request.run(target, stores::SECRETS),
             Self::Certificate(request) => request.run(target, stores::CERTIFICATES),
             Self::HostName(request) => request.run(target),
+            Self::ClientCa(request) => request.run(target, stores::CLIENT_AUTHORITIES),
             Self::Ca(request) => request.run(&Session::connect(target)?),
             Self::Key(request) => request.run(target),
             Self::Identity(options) => options.run(target),

@@ -1,4 +1,4 @@
-//! `secret` and `certificate`: things that are stored encrypted under a name, and never read back.
+//! `secret`, `certificate` and `client-ca`: files that the cluster stores under a name, and never gives back.
 
 use std::io::{IsTerminal, Read, stdin};
 use std::path::PathBuf;
@@ -12,18 +12,29 @@ use operations::Target;
 use super::{Outcome, Session, subject, table};
 use crate::arguments::parse_name;
 
-/// A kind of thing that is stored encrypted.
+/// A kind of thing that is stored.
 pub(super) struct Store {
     noun: &'static str,
+    path: &'static str,
     columns: &'static [&'static str],
     /// What stands between the contents of several files.
     separator: &'static [u8],
 }
 
 pub(super) const SECRETS: Store =
-    Store { noun: "secret", columns: &["name", "bytes"], separator: b"" };
-pub(super) const CERTIFICATES: Store =
-    Store { noun: "certificate", columns: &["name", "hosts", "days_left"], separator: b"\n" };
+    Store { noun: "secret", path: "/v1/secrets", columns: &["name", "bytes"], separator: b"" };
+pub(super) const CERTIFICATES: Store = Store {
+    noun: "certificate",
+    path: "/v1/certificates",
+    columns: &["name", "hosts", "days_left"],
+    separator: b"\n",
+};
+pub(super) const CLIENT_AUTHORITIES: Store = Store {
+    noun: "client authority",
+    path: "/v1/client-authorities",
+    columns: &["name", "subjects", "days_left"],
+    separator: b"\n",
+};
 
 /// More than a node takes, so that it is the one to explain its limit.
 const READ_MAX_BYTES: u64 = 128 << 10;
@@ -62,7 +73,7 @@ impl Request {
         let body =
             if action == Action::Set { self.read()?.join(store.separator) } else { Vec::new() };
         let session = Session::connect(target)?;
-        let path = format!("/v1/{noun}s/{name}");
+        let path = format!("{}/{name}", store.path);
         let outcome = match action {
             Action::List => {
                 let listing = session.get(path.trim_end_matches('/'))?;

@@ -63,6 +63,7 @@ pub(super) fn certificates(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     if let Ok(changed) = Certificate::from_bytes(&input.flip_bits(OWN.0.to_bytes())) {
         let _ = (changed.validity(), changed.names(), changed.addresses(), changed.has_key(&OWN.1));
+        let _ = (changed.common_name(), changed.check_authority());
     }
     let pem = input.flip_bits((OWN.0.to_pem() + &OWN.1.to_pem()).into());
     for certificate in Certificate::parse_all(&pem).into_iter().flatten() {

@@ -208,7 +208,7 @@ impl Clients {
     /// How the client of a request is connected.
     pub(crate) fn transport(&self, socket: ConnectionKey) -> Transport {
         let ConnectionKey { nic, id } = connection_of(socket);
-        self.stack(nic).map(|stack| transport_of(stack, id)).unwrap_or_default()
+        self.stack(nic).map(|stack| transport_of(stack, id, &self.gate.policy)).unwrap_or_default()
     }
 
     /// Records the user of a request that needs one.

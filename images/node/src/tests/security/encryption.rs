@@ -202,3 +202,61 @@ fn the_owner_adds_names_and_addresses_to_the_certificate_of_the_node() {
     }
     assert_eq!(world.call_as(TOKEN, "DELETE /v1/host-names/a", "").status, 404);
 }
+
+/// A client with a certificate from this authority, whose common name is `Coterie`.
+fn client_of(authority: &tls::Authority, valid_until: u64) -> Option<tls::Client> {
+    let key = Key::of_secret([9; 32]);
+    let certificate = authority.issue(&key, &[Name::Host("a".into())], &(0..=valid_until));
+    Some(tls::Client { identity: Some(Identity::new(&[certificate], key)), ..client() })
+}
+
+#[test]
+fn a_trusted_authority_logs_in_the_user_that_it_names() {
+    let mut world = locked();
+    let [company, other] = [7, 8].map(|seed| tls::Authority::new(Key::of_secret([seed; 32])));
+    let is_user = |world: &mut World, client| {
+        world.tls = client;
+        let by_redis = world.redis("ACL WHOAMI") == "$7\r\nCoterie\r\n";
+        assert_eq!(world.call_as("", "GET /v1/kv/a", "").status, if by_redis { 404 } else { 401 });
+        by_redis
+    };
+    world.put_user("Coterie", "on ~* +@all");
+    assert!(!is_user(&mut world, client_of(&company, u64::MAX)));
+    world.administer("PUT /v1/client-authorities/company", &company.certificate().to_pem());
+    assert!(is_user(&mut world, client_of(&company, u64::MAX)));
+    for stranger in
+        [client_of(&company, 1_700_000_000), client_of(&other, u64::MAX), Some(client())]
+    {
+        assert!(!is_user(&mut world, stranger));
+    }
+    world.put_user("Coterie", "off ~* +@all");
+    assert!(!is_user(&mut world, client_of(&company, u64::MAX)));
+    let log = world.administer("GET /v1/log", "").to_string();
+    assert!(["the dates", "UnknownIssuer", "is off"].iter().all(|it| log.contains(it)), "{log}");
+    for wrong in [
+        String::new(),
+        Certificate::of_user(&Key::of_secret([9; 32])).to_pem(),
+        other.certificate().to_pem().repeat(9),
+    ] {
+        assert_eq!(world.call_as(TOKEN, "PUT /v1/client-authorities/a", wrong).status, 400);
+    }
+}
+
+#[test]
+fn removing_an_authority_ends_the_connections_of_its_clients_only() {
+    let mut world = locked();
+    world.put_user("Coterie", "on ~* +@all");
+    let [gone, kept] = [7, 8].map(|seed| {
+        let authority = tls::Authority::new(Key::of_secret([seed; 32]));
+        let path = format!("PUT /v1/client-authorities/n{seed}");
+        world.administer(&path, &authority.certificate().to_pem());
+        world.tls = client_of(&authority, u64::MAX);
+        let connection = world.connect_many(RESP_PORT, 1)[0];
+        assert_eq!(world.send(connection, "SET a 1\r\n"), "+OK\r\n");
+        connection
+    });
+    world.administer("DELETE /v1/client-authorities/n7", "");
+    assert!(world.is_closed(gone));
+    assert_eq!(world.send(kept, "SET a 2\r\n"), "+OK\r\n");
+    assert_eq!(world.administer("GET /v1/client-authorities", "")[0]["name"], "n8");
+}
