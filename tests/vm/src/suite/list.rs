@@ -190,6 +190,8 @@ pub const AREAS: &[Area] = &[
         default("private-files", 60, security::private),
         default("encrypted-links", 90, security::links),
         default("locked", 120, locked::from_open),
+        full("certificates", 180, certificates::of_a_company).alone(),
+        full("certificates-upgrade", 240, certificates::after_upgrade).uses(&[IMAGE_0_3]),
         full("locked-containers", 120, locked::containers),
         full("locked-life", 240, locked::life),
         full("locked-rotation", 180, locked::rotation),

@@ -32,7 +32,12 @@ pub fn add_shop(world: &World, cluster: &Cluster) -> Result<PathBuf> {
 }
 
 /// Runs a line in a shell with the variables of a user, and checks what it prints.
-fn expect(cluster: &Cluster, (user, node): (&Path, u16), line: &str, wanted: &str) -> Result<()> {
+pub fn expect(
+    cluster: &Cluster,
+    (user, node): (&Path, u16),
+    line: &str,
+    wanted: &str,
+) -> Result<()> {
     let mut shell = Command::new("sh");
     shell.current_dir(user).args(["-c", &format!(". ./env; {line}")]);
     shell

@@ -7,6 +7,7 @@ mod backups;
 mod browser;
 mod byzantine;
 mod captures;
+mod certificates;
 mod clock;
 mod containers;
 mod counts;
