@@ -48,6 +48,7 @@ impl<R: Read + Seek> Backup<R> {
             && state.images().is_empty()
             && security.secrets.is_empty()
             && security.certificates.is_empty()
+            && security.additions == security::Additions::default()
             && security.policy.users().len() <= acl::Policy::default().users().len();
         is_empty && state.index() < self.first_index()
             || it == Contents { index: self.first_index().0, ..self.state.contents() }
