@@ -89,12 +89,12 @@ impl RaftNode {
         known.iter().for_each(|entry| self.mend(entry));
         let Some(first_new) = new.first().map(|entry| entry.index) else { return true };
         let has_command = new.iter().any(|entry| entry.payload.is_command());
-        if self.is_log_full && has_command {
+        let weight: usize = new.iter().map(LogEntry::weight).sum();
+        if has_command && !self.room.fits(new.len(), weight) {
             self.counters.refused_full += 1;
             return false;
         }
         let is_disk_behind = self.persistence.durable_index() < self.log.last_index();
-        let weight: usize = new.iter().map(LogEntry::weight).sum();
         let is_too_much = self.log.recent_bytes() + weight > self.config.entry_memory_max_bytes;
         if is_disk_behind && is_too_much || self.faults.strike() {
             return false;
@@ -119,6 +119,7 @@ impl RaftNode {
                 }
                 self.adopt(entry.index, (**configuration).clone());
             }
+            self.room.note_appended(entry.weight());
             self.log.append(entry.clone());
         }
         true

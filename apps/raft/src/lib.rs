@@ -86,6 +86,7 @@ mod recall;
 mod repair;
 mod replaying;
 mod replication;
+mod room;
 mod sending;
 mod spares;
 mod start;
@@ -110,6 +111,7 @@ pub use output::{Event, FetchId, FetchRequest, Output, Persist, StepDown, Ticket
 pub use pace::{Download, PROBE, Pace, Probes};
 pub use progress::ProgressState;
 pub use promises::Promise;
+pub use room::LogRoom;
 pub use start::Restored;
 pub use status::{
     CommitIndex, ContactsVersion, Counters, DamageStatus, ElectionOutcome, ElectionRecord,

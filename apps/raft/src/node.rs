@@ -22,6 +22,7 @@ use crate::questions::PendingReads;
 use crate::quorum::Quorum;
 use crate::recall::{Recall, Recalled};
 use crate::replication::Leadership;
+use crate::room::Room;
 use crate::status::{Counters, ElectionRecord};
 use crate::suspicion::Suspicion;
 
@@ -119,7 +120,7 @@ pub struct RaftNode {
     pub(crate) send_order: Vec<(LogIndex, NodeId)>,
     pub(crate) fetches: BTreeMap<FetchId, FetchPurpose>,
     pub(crate) next_fetch: u64,
-    pub(crate) is_log_full: bool,
+    pub(crate) room: Room,
     /// Makes memory reservations for entries fail, in tests.
     pub(crate) faults: Faults,
     pub(crate) counters: Counters,
@@ -369,6 +370,7 @@ impl RaftNode {
     fn prepare_outputs(&mut self) {
         if self.persistence.is_dirty(&self.log) {
             let persist = self.persistence.take_write(self.hard_state, &self.log, self.now);
+            self.room.note_written();
             self.outputs.push_back(Output::Persist(persist));
         }
         while let Some((to, message)) = self.persistence.release() {

@@ -85,7 +85,7 @@ impl RaftNode {
         Pace {
             probes: self.probes,
             disk_busy: self.persistence.oldest_write().map_or(Duration::ZERO, |at| now.since(at)),
-            is_log_full: self.is_log_full,
+            is_log_full: self.room.is_full(),
             download: self.receiving.as_ref().map(|receiving| receiving.download()),
             snapshots_refused: self.counters.snapshots_refused,
         }

@@ -71,7 +71,7 @@ impl RaftNode {
         if let Some(to) = leadership.transferring_to() {
             return Err(ProposeError::Transferring { to });
         }
-        if self.is_log_full {
+        if !self.room.fits(weight / limits::ENTRY_PAYLOAD_MAX_BYTES + 1, weight) {
             return Err(ProposeError::LogFull);
         }
         let bytes = leadership.uncommitted_bytes() + weight;
@@ -79,11 +79,5 @@ impl RaftNode {
             return Err(ProposeError::Busy);
         }
         Ok(())
-    }
-
-    /// Tells the member whether the log on disk is full. If it is, a leader rejects proposals, and a follower
-    /// does not acknowledge entries.
-    pub fn set_log_full(&mut self, is_full: bool) {
-        self.is_log_full = is_full;
     }
 }

@@ -137,6 +137,7 @@ impl RaftNode {
         leadership.uncommitted_bytes += entry.weight();
         leadership.spares.appended_bytes += entry.weight() as u64;
         leadership.followers.iter_mut().for_each(|(_, progress)| progress.wants_append = true);
+        self.room.note_appended(entry.weight());
         self.log.append(entry);
         index
     }

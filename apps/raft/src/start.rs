@@ -109,7 +109,7 @@ impl RaftNode {
             send_order: Vec::new(),
             fetches: BTreeMap::new(),
             next_fetch: 0,
-            is_log_full: false,
+            room: crate::room::Room::UNLIMITED,
             faults: base::Faults::default(),
             counters: Counters::default(),
             elections: VecDeque::with_capacity(limits::ELECTIONS_REMEMBERED),

@@ -158,21 +158,43 @@ fn proposals_have_limits() {
     cluster.drain(leader);
     cluster.run(SECOND);
     assert!(cluster.raft(leader).propose(b"again".to_vec().into()).is_ok());
-    cluster.raft(leader).set_log_full(true);
+    cluster.raft(leader).set_log_room(raft::LogRoom::NONE);
     assert_eq!(cluster.raft(leader).propose(b"x".to_vec().into()), Err(ProposeError::LogFull));
 }
 
 #[test]
 fn a_follower_whose_disk_is_full_acknowledges_nothing_until_there_is_room() {
     let (mut cluster, leader, full) = group_of_three(11);
-    cluster.raft(full).set_log_full(true);
+    cluster.raft(full).set_log_room(raft::LogRoom::NONE);
     assert!(cluster.propose(leader, b"x"));
     cluster.run(SECOND);
     assert_eq!(cluster.commands(), 1, "two of three suffice");
     assert_eq!(cluster.members[&full].applied.len(), 1, "the no-op");
-    cluster.raft(full).set_log_full(false);
+    cluster.raft(full).set_log_room(raft::LogRoom::UNLIMITED);
     cluster.run(SECOND);
     assert_eq!(cluster.members[&full].applied.len(), 2);
+}
+
+#[test]
+fn commands_are_only_accepted_as_far_as_they_fit_into_the_log() {
+    let (mut cluster, leader, tight) = group_of_three(11);
+    let command = || vec![0; 10_000].into();
+    for room in
+        [raft::LogRoom { entries: 99, bytes: 25_000 }, raft::LogRoom { entries: 2, bytes: 99_000 }]
+    {
+        let raft = cluster.raft(leader);
+        raft.set_log_room(room);
+        assert!(raft.propose(command()).is_ok() && raft.propose(command()).is_ok());
+        assert_eq!(raft.propose(command()), Err(ProposeError::LogFull), "all would be one write");
+        cluster.drain(leader);
+        cluster.run(SECOND);
+    }
+    cluster.raft(tight).set_log_room(raft::LogRoom { entries: 99, bytes: 5_000 });
+    assert!(cluster.propose(leader, b"short"));
+    cluster.run(SECOND);
+    assert!(cluster.propose(leader, &[0; 10_000]));
+    cluster.run(SECOND);
+    assert_eq!(cluster.raft(tight).last_index().next(), cluster.raft(leader).last_index());
 }
 
 /// Loss, duplication, reordering, slow writes, crashes, partitions; then a quiet period, after which all

@@ -102,7 +102,7 @@ fn a_probe_shows_how_far_a_follower_is_behind_and_whether_it_is_heard() {
         let now = cluster.now;
         cluster.raft(follower).pace(now).probes
     };
-    cluster.raft(follower).set_log_full(true);
+    cluster.raft(follower).set_log_room(raft::LogRoom::NONE);
     assert!(cluster.propose(leader, b"x"));
     cluster.run(ms(100));
     assert_eq!(probe(&mut cluster).commit, cluster.raft(follower).commit_index().next());

@@ -4,13 +4,12 @@ use alloc::vec::Vec;
 
 use base::{LogIndex, Term};
 use bytes::Bytes;
-use raft::{LogEntry, ProposeError};
+use raft::{LogEntry, LogRoom, ProposeError};
 use store::Record;
 
 use super::ReplicatedLog;
 
-/// The log counts as full when less space than this is left, because peers may have that much in flight to
-/// this node.
+/// The log counts as full when less space than this is left. The rest is for entries that are no commands.
 const ROOM_MIN_BYTES: u64 = 4 * 1024 * 1024;
 /// The log counts as full when fewer records than this fit.
 const ROOM_MIN_RECORDS: u64 = 4096;
@@ -19,6 +18,8 @@ const ROOM_MIN_SHARE: u64 = 16;
 /// With less than this multiple of the reserve left, a leader only accepts writes that free memory.
 const ROOM_SPARED: u64 = 2;
 
+/// Batches are padded to whole sectors, for which one Nth of the room is set aside.
+const PADDING_SHARE: u64 = 64;
 /// Approximate overhead of a record on the disk.
 const RECORD_BYTES: usize = 64;
 
@@ -42,7 +43,7 @@ impl ReplicatedLog {
         }
     }
 
-    /// Tells Raft whether the log is full.
+    /// Tells Raft how much room the log has.
     pub(super) fn note_room(&mut self) {
         let (records, bytes) = self.store.room();
         let status = self.store.status();
@@ -50,7 +51,9 @@ impl ReplicatedLog {
         let bytes_min = ROOM_MIN_BYTES.min(status.body_bytes / ROOM_MIN_SHARE);
         self.is_log_spared = records < ROOM_SPARED * records_min || bytes < ROOM_SPARED * bytes_min;
         if let Some(member) = &mut self.member {
-            member.raft.set_log_full(records < records_min || bytes < bytes_min);
+            let is_full = records < records_min || bytes < bytes_min;
+            let room = LogRoom { entries: records, bytes: bytes - bytes / PADDING_SHARE };
+            member.raft.set_log_room(if is_full { LogRoom::NONE } else { room });
         }
     }
 
