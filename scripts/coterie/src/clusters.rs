@@ -42,7 +42,8 @@ pub(crate) enum Command {
         #[arg(long)]
         wait: bool,
         /// How long --wait waits (default 300)
-        #[arg(long = "timeout", value_name = "SECONDS", requires = "wait", value_parser = hostkit::arguments::timeout())]
+        #[arg(long = "timeout", value_name = "SECONDS", requires = "wait")]
+        #[arg(value_parser = hostkit::arguments::timeout())]
         timeout_s: Option<u64>,
     },
     /// Print the link to the web console, with the token that allows changes

@@ -4,7 +4,7 @@ use api::Cluster;
 use api::folder::Folder;
 use hostkit::script;
 use launcher::Local;
-use remote::Locator;
+use remote::{Locator, Remote};
 
 /// Where a selected cluster is.
 pub enum Location {
@@ -32,10 +32,7 @@ impl Target {
     /// # Errors
     /// If the cluster does not exist, or does not answer.
     pub fn open(&self) -> anyhow::Result<Box<dyn Cluster>> {
-        Ok(match &self.location {
-            Location::Local(folder) => Box::new(launcher::open(folder)?),
-            Location::Remote(locator) => Box::new(locator.connect()?),
-        })
+        self.open_by(Locator::connect)
     }
 
     /// Like [`Target::open`], but forgets what earlier calls have found out, for a cluster that is starting.
@@ -43,10 +40,17 @@ impl Target {
     /// # Errors
     /// If the cluster does not exist, or does not answer.
     pub fn open_anew(&self) -> anyhow::Result<Box<dyn Cluster>> {
-        match &self.location {
-            Location::Local(_) => self.open(),
-            Location::Remote(locator) => Ok(Box::new(locator.connect_anew()?)),
-        }
+        self.open_by(Locator::connect_anew)
+    }
+
+    fn open_by(
+        &self,
+        connect: fn(&Locator) -> anyhow::Result<Remote>,
+    ) -> anyhow::Result<Box<dyn Cluster>> {
+        Ok(match &self.location {
+            Location::Local(folder) => Box::new(launcher::open(folder)?),
+            Location::Remote(locator) => Box::new(connect(locator)?),
+        })
     }
 
     /// The folder of the cluster, for an operation that needs the hypervisor. This is the only place at which

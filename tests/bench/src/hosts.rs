@@ -37,7 +37,7 @@ fn boots(figures: &mut Figures, runs: usize) -> Result<()> {
     }
     figures.condition(
         "boot",
-        format!("3 new nodes of 256 MiB on a bridge, powered on at once and founded without a command, {runs} times"),
+        format!("3 new nodes of 256 MiB on a bridge, powered on at once, unanimous founding, {runs} times"),
     );
     let bridge = Bridge::make(&format!("coterie-bench-{}", std::process::id()))?;
     let measured = bridge.add_address("192.0.2.254/24").and_then(|()| {

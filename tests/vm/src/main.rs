@@ -7,14 +7,10 @@
 
 mod leftovers;
 mod machine;
-mod pcap;
-mod qmp;
 mod resources;
 mod results;
 mod runner;
-mod screen;
 mod selection;
-mod session;
 mod suite;
 mod world;
 

@@ -6,8 +6,8 @@
 //!
 //! The node runs to completion as the kernel's first and only task, with interrupts disabled; they are only
 //! enabled while [`idle::Idle::wait`] has halted the processor, and do nothing but wake it. Only the
-//! [`watchdog`] interrupts its work. With the feature `smp`, further processors run in the same way, each in a
-//! task of its own (`processors`).
+//! [`watchdog`] interrupts its work. With the feature `smp`, further processors run in the same way, each in
+//! a task of its own (`processors`).
 #![no_std]
 #![feature(abi_x86_interrupt)]
 

@@ -86,8 +86,8 @@ pub struct Server(Arc<ServerConfig>);
 
 impl Server {
     /// A server that shows `identity`, unless the client asks for one of the `hosts`. An empty host
-    /// stands for clients that ask for no name, as those do that connect to an address. The server agrees on the first
-    /// of the `protocols` that the client offers (ALPN). The server tells clients that it takes the
+    /// stands for clients that ask for no name, as those do that connect to an address. The server agrees on
+    /// the first of the `protocols` that the client offers (ALPN). The server tells clients that it takes the
     /// certificates of users, and certificates from the `issuers`.
     ///
     /// # Panics

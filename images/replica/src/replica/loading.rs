@@ -174,7 +174,7 @@ impl ReplicatedLog {
             admission.handle_signed(signed, now);
         }
         if admission.unfounded().is_some() {
-            let text = "the disk is empty, so this node waits until the cluster is founded; see 'raft status'";
+            let text = "the disk is empty, so this node waits for the founding; see 'raft status'";
             self.outputs.push_back(LogOutput::Log(Level::Info, "members", text.into()));
         }
         let links = links::Config {

@@ -69,7 +69,8 @@ pub(super) struct Collection {
 }
 
 impl Collection {
-    /// Begins with a state, and the earlier ledgers in the cluster's `folder`, which also takes temporary files.
+    /// Begins with a state, and the earlier ledgers in the cluster's `folder`, which also takes temporary
+    /// files.
     pub(super) fn new(
         origin: Origin,
         folder: &Folder,

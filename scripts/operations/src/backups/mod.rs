@@ -98,8 +98,8 @@ impl Verified {
         Output { json, text }
     }
 
-    /// Completes the draft of the backup at `path`, and describes it. With a key, the draft gets the encrypted
-    /// form of `plain`. Without one, it is `plain` already.
+    /// Completes the draft of the backup at `path`, and describes it. With a key, the draft gets the
+    /// encrypted form of `plain`. Without one, it is `plain` already.
     fn finish(
         &self,
         state: &StateDir,

@@ -140,8 +140,8 @@ impl Caveats {
             let when =
                 |it| format!(", and its disk was last written at {}", text::date_of_seconds(it));
             missing.push(format!(
-                "writes that the other nodes have acknowledged without node {node}: its log ends at entry {} of \
-                 term {}{}",
+                "writes that the other nodes have acknowledged without node {node}: its log ends at entry {} \
+                 of term {}{}",
                 end.index,
                 end.term,
                 written.map(when).unwrap_or_default()
@@ -178,8 +178,8 @@ impl Caveats {
             usable += usize::from(end.index.0 > 0);
             if *other != node && *end > reached {
                 self.may_be_missing.push(format!(
-                    "writes that node {other} has: its disk is newer, with a log up to entry {} of term {}; to \
-                     keep them, recover with --from {other}",
+                    "writes that node {other} has: its disk is newer, with a log up to entry {} of term {}; \
+                     to keep them, recover with --from {other}",
                     end.index, end.term
                 ));
             }
@@ -188,8 +188,8 @@ impl Caveats {
             && 2 * usable > ends.len()
         {
             self.notes.push(format!(
-                "a majority of the disks can be read. Unless they are old copies, you may lose nothing at all \
-                 if you start their nodes {how_to_start}"
+                "a majority of the disks can be read. Unless they are old copies, you may lose nothing at \
+                 all if you start their nodes {how_to_start}"
             ));
         }
     }

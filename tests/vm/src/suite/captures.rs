@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use harness::pcap::{self, Kind};
 use harness::program;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{World, other_nodes};
-use crate::pcap::{self, Kind};
 
 /// Sizes of values that need one frame, and of one that needs many.
 const VALUE_BYTES: [usize; 3] = [10, 1_000, 100_000];

@@ -54,7 +54,8 @@ impl Site<'_> {
     }
 }
 
-/// TLS 1.2, further names, clients with RSA and P-384 from a trusted authority, and a P-384 key for an address.
+/// TLS 1.2, further names, clients with RSA and P-384 from a trusted authority, and a P-384 key for an
+/// address.
 pub fn of_a_company(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--secure"])?;
     let folder = add_shop(world, &cluster)?;

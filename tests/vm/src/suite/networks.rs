@@ -4,11 +4,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::qmp;
 use harness::{Cluster, program, wait};
 
 use super::hypervisors::paths::Namespace;
 use super::{World, gateway, other_nodes, require, require_file, require_root};
-use crate::qmp;
 
 /// Each bus with each backend, because QEMU signals link changes differently.
 const VARIANTS: [&[&str]; 4] = [

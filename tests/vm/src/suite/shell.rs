@@ -1,11 +1,11 @@
 //! The shell on the serial port, interactive and scripted.
 
 use anyhow::{Context, Result, ensure};
+use harness::session::Session;
 use harness::{Cluster, TIMEOUT, wait};
 use serde_json::Value;
 
 use super::{World, other_nodes};
-use crate::session::Session;
 
 const LEFT: &[u8] = b"\x1b[D";
 const UP: &[u8] = b"\x1b[A";

@@ -105,7 +105,8 @@ impl Network {
         self.grant(options);
     }
 
-    /// The neighbour by which a connection to this address leaves, if that was not used since the last change.
+    /// The neighbour by which a connection to this address leaves, if that was not used since the last
+    /// change.
     fn hop(&mut self, to: [u8; 4]) -> Option<[u8; 4]> {
         self.asked.clear();
         self.sent.clear();

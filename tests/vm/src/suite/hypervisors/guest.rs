@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use harness::qmp::Monitor;
 use harness::{Program, program, wait};
 
-use crate::qmp::Monitor;
 use crate::suite::{require, require_file};
 
 /// From power on until a node serves, with UEFI on a busy host.

@@ -7,11 +7,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::qmp;
 use harness::{Cluster, ELECTION_WITHIN, Program, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::qmp;
 
 /// The stripped image, as `scripts/image` leaves it.
 pub const IMAGE: &str = "target/coterie-node";

@@ -127,7 +127,7 @@ fn rebuild_majority(site: &mut Site) -> Result<()> {
     run(site, "--context prod recover --dry-run", true, "Found on the disk of node 3").map(drop)
 }
 
-/// The same backup comes from the survivor's disk, on a computer that has nothing but the export's folder.
+/// The survivor's disk gives the backup too, on a computer that has nothing but the export's folder.
 fn recover_from_files(site: &mut Site) -> Result<()> {
     let recover = "recover --disk machine-3/disk.qcow2 --output copied";
     run(site, recover, false, "a running machine is using this disk")?;

@@ -19,9 +19,13 @@ const ETHERNET_BYTES: usize = 14;
 /// The protocol of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
+    /// An ARP request or reply.
     Arp,
+    /// An ICMP message.
     Icmp,
+    /// A TCP segment.
     Tcp,
+    /// A UDP datagram.
     Udp,
     /// A message of our switch to the machines, with an EtherType for local experiments (IEEE 802).
     Notice,

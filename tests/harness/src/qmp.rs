@@ -1,6 +1,6 @@
 //! QEMU commands that `scripts/cluster` does not provide.
 
-use harness::Cluster;
+use crate::Cluster;
 pub use launcher::host::qmp::Monitor;
 use serde_json::json;
 

@@ -5,8 +5,8 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::{Cluster, wait};
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, wait};
 
 use crate::screen::Screen;
 
