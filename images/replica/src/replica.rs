@@ -21,7 +21,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, NodeId};
-use block::{BlockCompletion, BlockRequest};
+use block::{BlockCompletion, BlockRequest, Operation};
 use bytes::Bytes;
 use log::Level;
 use net::links::{Arrival, Disposition, Links, Urgency};
@@ -204,7 +204,12 @@ impl ReplicatedLog {
 
     /// Handles the end of a disk request.
     pub fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
+        let is_flush = completion.operation == Operation::Flush;
         self.store.handle_completion(completion, now);
+        // Compaction frees room only once it is durable, and a full log has no later write that would notice.
+        if is_flush {
+            self.note_room();
+        }
     }
 
     /// See [`RaftNode::note_disk_progress`].

@@ -67,6 +67,12 @@ fn distance_and_bursts_only_slow_a_cluster_down() {
     }
 }
 
+/// Regression test: a follower's log filled up during its snapshot, and still counted as full afterwards.
+#[test]
+fn a_full_log_takes_entries_again_once_it_is_compacted() {
+    runner::run(723, &Options::default()).passed();
+}
+
 #[test]
 fn a_distant_leader_is_replaced_within_a_few_round_trips() {
     for (seed, nodes) in SEEDS.zip([3, 5].into_iter().cycle()) {
