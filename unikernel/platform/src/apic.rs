@@ -23,6 +23,7 @@ const X2APIC_REGISTERS: u32 = 0x800;
 #[derive(Clone, Copy)]
 enum Register {
     Id = 0x20,
+    TaskPriority = 0x80,
     EndOfInterrupt = 0xb0,
     #[cfg(feature = "smp")]
     CommandLow = 0x300,
@@ -84,6 +85,13 @@ fn write(register: Register, value: u32) {
 pub(crate) fn id() -> u8 {
     let register = read(Register::Id);
     if is_x2apic() { register as u8 } else { (register >> 24) as u8 }
+}
+
+/// Holds back the interrupts whose vectors have upper four bits of at most `class`.
+///
+/// CR8 would do the same, but writing it aborts QEMU 10.0 when that emulates the host of a KVM guest.
+pub(crate) fn set_priority(class: u8) {
+    write(Register::TaskPriority, u32::from(class) << 4);
 }
 
 /// Signals the end of the current interrupt.

@@ -141,19 +141,14 @@ pub(crate) fn call_message(processor: usize, apic_id: u8) -> Message {
 
 /// Lets the timer interrupt the caller's work. The interrupts of devices stay pending.
 pub(crate) fn admit_only_timer() {
-    set_priority(PRIORITY_DEVICES);
+    apic::set_priority(PRIORITY_DEVICES);
     instructions::interrupts::enable();
 }
 
 /// Undoes [`admit_only_timer`].
 pub(crate) fn admit_all_when_halted() {
     instructions::interrupts::disable();
-    set_priority(0);
-}
-
-fn set_priority(priority: u8) {
-    // SAFETY: the task priority only delays interrupts.
-    unsafe { core::arch::asm!("mov cr8, {}", in(reg) u64::from(priority), options(nostack)) };
+    apic::set_priority(0);
 }
 
 /// Whether the caller may be interrupted by a handler that allocates. After [`Interrupts::install`], there is
