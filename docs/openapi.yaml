@@ -180,6 +180,45 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Machine"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/machine/settings:
+    get:
+      summary: The settings from the hypervisor, and the changed ones
+      security: [{token: []}]
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MachineSettings"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/settings/try:
+    post:
+      summary: Makes the next start try these changed settings once
+      security: [{token: []}]
+      parameters:
+        - {name: seconds, in: query, schema: {type: integer}}
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/settings/confirm:
+    post:
+      summary: Makes all later starts use the settings of this one
+      security: [{token: []}]
+      responses:
+        "200": {$ref: "#/components/responses/Machine"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/machine/log:
+    get:
+      summary: The end of the previous run's log, or 404 if there is none
+      security: [{token: []}]
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/PreviousLog"}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/machine/ledger/invitation:
     post:
       summary: A founder's `signature` for the public key of a new node
@@ -258,6 +297,35 @@ paths:
         default: {$ref: "#/components/responses/Error"}
     delete:
       summary: Retires the previous authority
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/security/token:
+    put:
+      summary: Adds the token with the SHA-256 hash in the body
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Retires the previous token
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/backups/signature:
+    post:
+      summary: The `signature` of the SHA-256 hash in the body, and the name of its `master_key`
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/backups/latest:
+    put:
+      summary: Records that a backup was just made
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
@@ -1329,12 +1397,29 @@ components:
         memory_bytes: {type: integer}
         disk_sectors: {type: integer}
         is_seized: {type: boolean}
+        last_failure: {type: string, nullable: true}
         has_boot_disk: {type: boolean}
         image: {type: string, nullable: true}
         spare_image: {type: string, nullable: true}
         is_spare_newer: {type: boolean}
         is_on_trial: {type: boolean}
         is_trial_next: {type: boolean}
+    MachineSettings:
+      description: Each text consists of words such as `coterie.zone=b`.
+      type: object
+      properties:
+        given: {type: string, description: From the hypervisor}
+        confirmed: {type: string, description: The changes that a start uses without a trial}
+        in_use: {type: string, description: The changes that this start uses}
+        is_on_trial: {type: boolean}
+        is_trial_next: {type: boolean}
+    PreviousLog:
+      type: object
+      properties:
+        unix_seconds: {type: integer}
+        ending: {type: string, enum: [stopped, failed, interrupted]}
+        reason: {type: string}
+        lines: {type: string}
     NodeUrl:
       type: object
       required: [id, url]
@@ -1400,6 +1485,7 @@ components:
       properties:
         warnings: {type: string, nullable: true}
         id: {type: integer}
+        start: {type: integer}
         role: {type: string, enum: [follower, candidate, leader]}
         membership: {type: string}
         health: {type: string, enum: [healthy, starting, joining, isolated, catching_up, stuck, rejected,
@@ -2041,6 +2127,8 @@ components:
         is_master_key_replaced: {type: boolean}
         left_to_reseal: {type: integer}
         is_rotating: {type: boolean}
+        is_token_rotating: {type: boolean}
+        backup_unix_ms: {type: integer, nullable: true}
         users: {type: integer}
         secrets: {type: integer}
         certificates: {type: integer}

@@ -15,6 +15,7 @@ mod rights;
 mod rule;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod user;
 
 pub use caller::{Caller, Denied, Grant, Login, REFUSALS_MAX, Refusal, Transport};
@@ -22,6 +23,7 @@ pub use permission::{Area, Categories, Permission};
 pub use policy::{POLICY_MAX_BYTES, Policy, PolicyError, USERS_MAX};
 pub use rights::{Access, Pattern, Rights, Selector};
 pub use rule::{Rule, RuleError};
+pub use tokens::{RETIRED_TOKENS_MAX, Tokens};
 pub use user::{Credential, CredentialLogin, User};
 
 /// The user of clients that do not authenticate, and of containers that name none.

@@ -11,12 +11,12 @@ record!(Categories(bits));
 /// The names of the categories. The index of a name is its bit, and bits are stored, so new names go to the
 /// end. Some categories of Redis have no commands here.
 #[rustfmt::skip]
-const NAMES: [&str; 36] = [
+const NAMES: [&str; 37] = [
     "all", "keyspace", "read", "write", "string", "bitmap", "pubsub", "admin", "fast", "slow",
     "dangerous", "connection", "transaction", "set", "sortedset", "list", "hash", "hyperloglog", "geo",
     "stream", "blocking", "scripting", "metrics", "machine", "mesh", "mesh-read", "containers",
     "containers-read", "ledger", "ledger-read", "members", "members-read", "trace", "trace-read",
-    "security", "security-read",
+    "security", "security-read", "backup",
 ];
 
 impl Categories {
@@ -146,6 +146,13 @@ impl Permission {
     pub const MACHINE: Permission = Permission {
         name: "machine",
         categories: Categories::of(&["machine", "dangerous"]),
+        is_change: true,
+    };
+
+    /// Reading a node's disk, and having a backup signed and recorded.
+    pub const BACKUP: Permission = Permission {
+        name: "backup",
+        categories: Categories::of(&["backup", "machine", "dangerous"]),
         is_change: true,
     };
 

@@ -7,7 +7,8 @@ use base::codec::{Codec, Decoded, Reader, Writer, ensure};
 use crypto::Digest;
 
 use crate::{
-    ADMIN, Caller, Credential, CredentialLogin, DEFAULT, Grant, Login, Rule, Transport, User,
+    ADMIN, Caller, Credential, CredentialLogin, DEFAULT, Grant, Login, RETIRED_TOKENS_MAX, Rule,
+    Tokens, Transport, User,
 };
 
 /// Maximum number of users.
@@ -41,6 +42,14 @@ pub enum PolicyError {
     /// The table is full.
     #[error("there can be {USERS_MAX} users, with {POLICY_MAX_BYTES} bytes of rules in all")]
     Full,
+    /// The new token is, or has been, the token of the cluster.
+    #[error("that token has been used before")]
+    UsedToken,
+    /// The list of retired tokens is full.
+    #[error(
+        "the token can be replaced {RETIRED_TOKENS_MAX} times; restore a backup into a new cluster"
+    )]
+    TooManyTokens,
 }
 
 /// All users, and whether clients need TLS.
@@ -52,6 +61,8 @@ pub struct Policy {
     lock: Option<bool>,
     /// Invariant: sorted by name, with at most [`USERS_MAX`] users and no name twice.
     users: Vec<Arc<User>>,
+    /// The encoding of the policy leaves them out, because release 0.3.0 does not know them.
+    tokens: Tokens,
     /// The highest number that a login has had.
     last_login: u32,
     /// The logins that are valid now. Invariant: sorted by login, and rebuilt after every change.
@@ -74,6 +85,7 @@ impl Default for Policy {
             revision: 0,
             lock: None,
             users: Vec::new(),
+            tokens: Tokens::default(),
             last_login: Login::OWNER.0,
             logins: Vec::new(),
         };
@@ -155,7 +167,7 @@ impl Policy {
         // Only hashes are compared, so the time reveals nothing.
         let hash = Digest::of(password);
         let user = self.named(str::from_utf8(name).ok()?)?;
-        let login = login_by_hash(user, hash, token).or(user.login_of(Credential::Nothing))?;
+        let login = self.login_by_hash(user, hash, token).or(user.login_of(Credential::Nothing))?;
         self.user(login).map(|_| login)
     }
 
@@ -165,8 +177,64 @@ impl Policy {
         if password.len() < BEARER_MIN_BYTES && Some(hash) != token {
             return None;
         }
-        let mut all = self.users.iter().filter_map(|user| login_by_hash(user, hash, token));
+        let mut all = self.users.iter().filter_map(|user| self.login_by_hash(user, hash, token));
         all.next().filter(|login| all.next().is_none() && self.user(*login).is_some())
+    }
+
+    fn login_by_hash(&self, user: &User, hash: Digest, token: Option<Digest>) -> Option<Login> {
+        let first = user.login_of(Credential::Token);
+        let by_token = first.and_then(|first| self.tokens.login(hash, token, first));
+        by_token.or(user.login_of(Credential::Password(hash)))
+    }
+
+    /// The tokens that have replaced the one in the settings.
+    pub fn tokens(&self) -> &Tokens {
+        &self.tokens
+    }
+
+    /// Gives a decoded policy its tokens back.
+    pub fn restore_tokens(&mut self, tokens: Tokens) {
+        self.tokens = tokens;
+        self.index();
+    }
+
+    /// The login of a token that was never replaced.
+    fn first_token_login(&self) -> Login {
+        self.users.iter().find_map(|user| user.login_of(Credential::Token)).unwrap_or(Login::OWNER)
+    }
+
+    /// Whether a client with this login has shown the cluster's token.
+    pub fn is_of_token(&self, login: Login) -> bool {
+        self.tokens.logins(self.first_token_login()).any(|it| it == login)
+    }
+
+    /// Makes the token with the hash `new` valid beside the present one. `configured` is the hash in the
+    /// settings of the node that was asked. Returns whether that is a change.
+    ///
+    /// # Errors
+    /// Why the change is refused. Then the policy is as before.
+    pub fn rotate_token(
+        &mut self,
+        new: Digest,
+        configured: Option<Digest>,
+    ) -> Result<bool, PolicyError> {
+        if self.tokens.is_current(new) {
+            return Ok(false);
+        }
+        let first = self.first_token_login();
+        self.tokens.rotate((new, Login(self.last_login + 1)), configured, first)?;
+        self.last_login += 1;
+        self.note_change();
+        Ok(true)
+    }
+
+    /// Lets only the newest token stay valid. Returns whether that is a change.
+    pub fn retire_token(&mut self) -> bool {
+        let is_change = self.tokens.retire();
+        if is_change {
+            self.note_change();
+        }
+        is_change
     }
 
     /// Checks the fingerprint of a certificate whose key the client has.
@@ -293,7 +361,10 @@ impl Policy {
     fn index(&mut self) {
         self.logins.clear();
         for (place, user) in self.users.iter().enumerate().filter(|(_, user)| user.is_enabled) {
-            for login in user.credentials.iter().map(|own| own.login).chain([user.login]) {
+            let others = user.credentials.iter().filter(|own| own.credential != Credential::Token);
+            let token = user.login_of(Credential::Token);
+            let of_tokens = token.into_iter().flat_map(|first| self.tokens.logins(first));
+            for login in others.map(|own| own.login).chain(of_tokens).chain([user.login]) {
                 if login != Login::ANONYMOUS || self.lock != Some(true) {
                     let at = self.logins.partition_point(|valid| valid.login < login);
                     self.logins.insert(at, ValidLogin { login, place });
@@ -306,11 +377,6 @@ impl Policy {
 /// Every cluster has the two built-in users, and an authority may have issued such common names to anybody.
 fn can_be_vouched_for(user: &User) -> bool {
     user.name != ADMIN && user.name != DEFAULT
-}
-
-fn login_by_hash(user: &User, hash: Digest, token: Option<Digest>) -> Option<Login> {
-    let by_token = user.login_of(Credential::Token).filter(|_| Some(hash) == token);
-    by_token.or(user.login_of(Credential::Password(hash)))
 }
 
 impl Codec for Policy {
@@ -327,7 +393,8 @@ impl Codec for Policy {
         ensure(users.len() <= USERS_MAX && users.is_sorted_by(|one, next| one.name < next.name))?;
         // Both counters must have room to grow.
         ensure(revision.max(last_login) < u32::MAX / 2)?;
-        let mut policy = Policy { revision, lock, users, last_login, logins: Vec::new() };
+        let tokens = Tokens::default();
+        let mut policy = Policy { revision, lock, users, tokens, last_login, logins: Vec::new() };
         policy.index();
         Ok(policy)
     }

@@ -14,7 +14,8 @@ use crate::{Login, PolicyError, Rights, Rule};
 pub enum Credential {
     /// Any password will do.
     Nothing,
-    /// The token whose hash is in the settings of the node.
+    /// The cluster's token. Its hash is in the settings of the node, unless [`Tokens`](crate::Tokens) replace
+    /// it.
     Token,
     /// A password with this SHA-256 hash, which is also a bearer token.
     Password(Digest),

@@ -9,9 +9,11 @@
 //! the number of that block (u16) and the CRC-32C of the list (u32). Release 0.2.0 takes it for a free entry.
 //!
 //! Integers are little-endian. Any other content is a free entry, so a partition needs no formatting. The
-//! number of entries follows from the size of the partition, which therefore must not change.
+//! number of entries follows from the size of the partition, which therefore must not change. Further
+//! partitions have only blocks, whose numbers continue those of the first.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use base::checksum::crc32c;
 use base::codec::{DecodeError, Reader, Writer, ensure};
@@ -42,32 +44,56 @@ pub fn blocks_for(size_bytes: u32) -> usize {
     size_bytes.div_ceil(BLOCK_BYTES) + usize::from(size_bytes > DIRECT_MAX_BYTES)
 }
 
-/// How a partition is divided.
+/// Consecutive blocks.
 #[derive(Clone, Copy, Debug)]
+struct Extent {
+    first_sector: u64,
+    blocks: u64,
+}
+
+/// How the partitions are divided.
+#[derive(Clone, Debug)]
 pub(crate) struct Layout {
     first_sector: u64,
     pub(crate) entries: u16,
+    /// Invariant: the extents have at least so many.
     pub(crate) blocks: u16,
+    extents: Vec<Extent>,
 }
 
 impl Layout {
-    /// Space beyond 1 GiB is not used.
-    pub(crate) fn new(first_sector: u64, sectors: u64) -> Layout {
-        let entries = (sectors / DIRECTORY_PART / ENTRY_SECTORS).min(BLOBS_MAX as u64);
-        let blocks = (sectors - entries * ENTRY_SECTORS) / BLOCK_SECTORS;
+    /// The layout of these ranges of sectors. Space beyond 1 GiB is not used.
+    pub(crate) fn new(partitions: &[Range<u64>]) -> Layout {
+        let first = partitions.first().cloned().unwrap_or_default();
+        let entries =
+            ((first.end - first.start) / DIRECTORY_PART / ENTRY_SECTORS).min(BLOBS_MAX as u64);
+        let behind_directory = first.start + entries * ENTRY_SECTORS..first.end;
+        let extents =
+            Vec::from_iter([&behind_directory].into_iter().chain(partitions.iter().skip(1)).map(
+                |it| Extent { first_sector: it.start, blocks: (it.end - it.start) / BLOCK_SECTORS },
+            ));
+        let blocks: u64 = extents.iter().map(|it| it.blocks).sum();
         Layout {
-            first_sector,
+            first_sector: first.start,
             entries: entries as u16,
             blocks: blocks.try_into().unwrap_or(u16::MAX),
+            extents,
         }
     }
 
-    pub(crate) fn entry_sector(self, slot: u16) -> u64 {
+    pub(crate) fn entry_sector(&self, slot: u16) -> u64 {
         self.first_sector + u64::from(slot) * ENTRY_SECTORS
     }
 
-    pub(crate) fn block_sector(self, block: u16) -> u64 {
-        self.entry_sector(self.entries) + u64::from(block) * BLOCK_SECTORS
+    pub(crate) fn block_sector(&self, block: u16) -> u64 {
+        let mut rest = u64::from(block);
+        for Extent { first_sector, blocks } in &self.extents {
+            if rest < *blocks {
+                return first_sector + rest * BLOCK_SECTORS;
+            }
+            rest -= blocks;
+        }
+        unreachable!("block {block} was taken from the layout, or checked against it")
     }
 }
 

@@ -7,6 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::Range;
 
 use base::LiteMap;
 use base::checksum::crc32c;
@@ -126,9 +127,14 @@ impl Store {
     /// Starts to read the partition of so many sectors that begins at `first_sector`. The store needs one
     /// buffer of `pool` for itself, with at least [`BLOCK_BYTES`]. All of its requests have this tag.
     pub fn new(first_sector: u64, sectors: u64, pool: Pool, tag: u64) -> Store {
-        let layout = Layout::new(first_sector, sectors);
+        Store::on(core::slice::from_ref(&(first_sector..first_sector + sectors)), pool, tag)
+    }
+
+    /// Like [`Store::new`], for the sectors of a partition and of those that extend it. Later starts may add
+    /// partitions at the end of the list.
+    pub fn on(partitions: &[Range<u64>], pool: Pool, tag: u64) -> Store {
+        let layout = Layout::new(partitions);
         let mut store = Store {
-            layout,
             pool,
             tag,
             is_open: false,
@@ -137,6 +143,7 @@ impl Store {
             drafts: LiteMap::new(),
             slots: Usage::new(layout.entries),
             blocks: Usage::new(layout.blocks),
+            layout,
             jobs: VecDeque::new(),
             in_flight: None,
             last_id: Id(0),
@@ -164,6 +171,11 @@ impl Store {
     /// The room for further blobs, each of which takes whole blocks.
     pub fn free_bytes(&self) -> u64 {
         (self.blocks.free() * BLOCK_BYTES) as u64
+    }
+
+    /// The number of further blobs that the directory can list.
+    pub fn free_entries(&self) -> usize {
+        self.slots.free()
     }
 
     /// Begins a blob, which must be [committed](Store::commit) or [aborted](Store::abort).

@@ -70,7 +70,8 @@ impl Trail {
             .unwrap_or_default()
     }
 
-    pub(crate) fn append(&mut self, unix_ms: u64, actor: &str, mut text: String) {
+    /// Adds a record of what a user has done at this date, in milliseconds since 1970.
+    pub fn append(&mut self, unix_ms: u64, actor: &str, mut text: String) {
         if text.len() > TEXT_MAX_BYTES {
             let end = format!("... sha256:{}", Digest::of(text.as_bytes()));
             text.truncate(text.floor_char_boundary(TEXT_MAX_BYTES - end.len()));

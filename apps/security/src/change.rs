@@ -85,6 +85,17 @@ pub enum Action {
     PutClientAuthority(ClientAuthority),
     /// Deletes the authority for clients with this name.
     DeleteClientAuthority(String),
+    /// Makes a new token valid beside the present one.
+    RotateToken {
+        /// The hash of the new token.
+        new: Digest,
+        /// The hash in the settings of the node that was asked.
+        configured: Option<Digest>,
+    },
+    /// Lets only the newest token stay valid.
+    RetireToken,
+    /// Records that a backup is complete. Backups are too frequent for the audit trail.
+    BackedUp,
 }
 
 choice!(Action {
@@ -107,6 +118,9 @@ choice!(Action {
     17 => DeleteHostName(name),
     18 => PutClientAuthority(authority),
     19 => DeleteClientAuthority(name),
+    20 => RotateToken { new, configured },
+    21 => RetireToken,
+    22 => BackedUp,
 });
 
 /// Why a command has changed nothing.
@@ -140,7 +154,7 @@ impl State {
         unix_ms: u64,
     ) -> Result<usize, Refused> {
         let mut next = self.clone();
-        let count = next.act(action)?;
+        let count = next.act(action, unix_ms)?;
         if count > 0 {
             next.check_additions()?;
             if !self
@@ -165,8 +179,9 @@ impl State {
 
     /// Carries out an action, and returns the number of changes that belong in the audit trail. After an
     /// error, the state may be changed in part, and must be dropped.
-    fn act(&mut self, action: &Action) -> Result<usize, Refused> {
-        let State { policy, authorities, certificates, secrets, members, trail, additions } = self;
+    fn act(&mut self, action: &Action, unix_ms: u64) -> Result<usize, Refused> {
+        let State { policy, authorities, certificates, secrets, members, trail, additions, .. } =
+            self;
         let is_changed = match action {
             Action::SetUser { name, rules } => Arc::make_mut(policy).set_user(name, rules)?,
             Action::AddUser { name, rules } => {
@@ -214,6 +229,14 @@ impl State {
                 true
             }
             Action::Retire => authorities.previous.take().is_some(),
+            Action::RotateToken { new, configured } => {
+                Arc::make_mut(policy).rotate_token(*new, *configured)?
+            }
+            Action::RetireToken => Arc::make_mut(policy).retire_token(),
+            Action::BackedUp => {
+                self.backed_up_at_ms = Some(unix_ms);
+                false
+            }
             Action::Members(new) => members.advance_to(new),
             Action::Reseal(values) => {
                 for value in values {
@@ -259,6 +282,8 @@ impl Action {
             Action::PutClientAuthority(_) | Action::DeleteClientAuthority(_) => {
                 Some("authorities for clients")
             }
+            Action::RotateToken { .. } | Action::RetireToken => Some("replacing the token"),
+            Action::BackedUp => Some("the date of the latest backup"),
             _ => None,
         }
     }
@@ -295,13 +320,15 @@ impl Action {
             }
             Action::Rotate { .. } => "rotate the authority".into(),
             Action::Retire => "retire the previous authority".into(),
+            Action::RotateToken { .. } => "rotate the token".into(),
+            Action::RetireToken => "retire the previous token".into(),
             Action::Members(Members { voters, retired }) if retired.is_empty() => {
                 format!("members{}", numbers(voters))
             }
             Action::Members(Members { voters, retired }) => {
                 format!("members{}, removed{}", numbers(voters), numbers(retired))
             }
-            Action::Anchored(_) | Action::Reseal(_) => String::new(),
+            Action::Anchored(_) | Action::Reseal(_) | Action::BackedUp => String::new(),
         };
         text.replace(char::is_control, "?")
     }

@@ -26,6 +26,8 @@ const DAY: u64 = 24 * HOUR;
 const LIFETIME: u64 = 30 * DAY;
 /// A node's certificate is valid from this long before its issue, for clients whose clocks are behind.
 const BACKDATED: u64 = DAY;
+/// A clock that is further ahead than a century lengthens no certificate further.
+const AHEAD_MAX: u64 = 36_500 * DAY;
 
 /// The certificate authority on one node.
 #[derive(Debug)]
@@ -38,6 +40,17 @@ pub struct Issuer {
     derived: Option<Derived>,
     /// The current period: while the date is in this range, the issued certificates need no replacement.
     fresh: Range<u64>,
+    /// How far the clocks of the members are from the cluster's date.
+    spread: Spread,
+}
+
+/// How far some clocks are from a date, in seconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Spread {
+    /// The distance to the earliest clock.
+    pub behind: u64,
+    /// The distance to the latest clock.
+    pub ahead: u64,
 }
 
 /// The keys and certificates that are expensive to compute.
@@ -55,7 +68,25 @@ struct Derived {
 impl Issuer {
     /// An issuer for the initial state.
     pub fn new(key: SealingKey, random: Random) -> Issuer {
-        Issuer { key, random, state: Arc::default(), derived: None, fresh: 0..0 }
+        Issuer {
+            key,
+            random,
+            state: Arc::default(),
+            derived: None,
+            fresh: 0..0,
+            spread: Spread::default(),
+        }
+    }
+
+    /// Lets the node's certificates be valid by the clock of every member. The majority may be wrong, and
+    /// then clients agree with a member that the cluster overrules.
+    pub fn set_spread(&mut self, Spread { behind, ahead }: Spread) {
+        // The measurements vary, and the certificates have a margin.
+        let days = |seconds: u64| seconds.saturating_add(DAY / 2) / DAY * DAY;
+        let spread = Spread { behind: days(behind), ahead: days(ahead) };
+        if core::mem::replace(&mut self.spread, spread) != spread {
+            self.fresh = 0..0;
+        }
     }
 
     /// Follows a change of the replicated state. New authorities or certificates end the current period.
@@ -116,8 +147,10 @@ impl Issuer {
     pub fn identity(&mut self, names: &[Name]) -> Identity {
         let own = self.derived().own.clone();
         let end = self.fresh.end;
-        let validity =
-            end.saturating_sub(LIFETIME / 2 + BACKDATED)..=end.saturating_add(LIFETIME / 2);
+        let first = end.saturating_sub(LIFETIME / 2 + BACKDATED).saturating_sub(self.spread.behind);
+        let last =
+            end.saturating_add(LIFETIME / 2).saturating_add(self.spread.ahead.min(AHEAD_MAX));
+        let validity = first..=last;
         Identity::new(&self.chain(&own, names, &validity), own)
     }
 

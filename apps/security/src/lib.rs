@@ -26,9 +26,9 @@ pub const CERTIFICATES_VERSION: u32 = 11;
 pub use additions::{Additions, ClientAuthority};
 pub use audit::{Anchor, Head, RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
-pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
+pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH, Spread};
 pub use resealing::Resealed;
 pub use state::{
     Authorities, CERTIFICATES_MAX_BYTES, Members, Origin, OwnCertificate, SECRET_MAX_BYTES,
-    SECRETS_MAX_BYTES, Secret, State,
+    SECRETS_MAX_BYTES, Secret, State, backup_signer,
 };

@@ -6,18 +6,18 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
-use acl::Policy;
+use acl::{Policy, Tokens};
 use base::codec::{Codec, Decoded, ensure, record};
 use base::{NodeId, limits};
-use crypto::{Digest, KeyName, SealingKey};
+use crypto::{Digest, KeyName, SealingKey, SigningKey};
 use tls::{Authority, Certificate, Identity, Key};
 
 use crate::{Additions, Trail};
 
 /// The first byte of a saved state.
 const FORMAT: u8 = 1;
-/// The first byte of a saved state that its [`Additions`] follow.
-const FORMAT_WITH_ADDITIONS: u8 = 2;
+/// The first byte of a saved state that its [`Extension`] follows.
+const EXTENDED_FORMAT: u8 = 2;
 /// Maximum size of the value of a secret.
 pub const SECRET_MAX_BYTES: usize = 16 * 1024;
 /// Maximum size of all secrets together, as they are stored with their names.
@@ -30,7 +30,7 @@ const NODES_RECORDED_MAX: usize = 256;
 
 /// An upper bound on the size of an encoded record of the audit trail.
 const RECORD_MAX_BYTES: usize = 400;
-/// An upper bound on the size of the authorities, the members and the lengths of all lists.
+/// An upper bound on the size of the authorities, the members, the tokens and the lengths of all lists.
 const REST_MAX_BYTES: usize = 4 * 1024;
 const _: () = assert!(
     acl::POLICY_MAX_BYTES
@@ -232,9 +232,26 @@ pub struct State {
     pub trail: Trail,
     /// What newer versions have added.
     pub additions: Additions,
+    /// When the latest backup was completed, in milliseconds since 1970.
+    pub backed_up_at_ms: Option<u64>,
 }
 
-record!(State { policy, authorities, certificates, secrets, members, trail; additions });
+record!(State { policy, authorities, certificates, secrets, members, trail; additions, backed_up_at_ms });
+
+/// The parts of a saved state that release 0.3.0 cannot read. The default is not saved.
+#[derive(PartialEq, Default)]
+struct Extension {
+    additions: Additions,
+    tokens: Tokens,
+    backed_up_at_ms: Option<u64>,
+}
+
+record!(Extension { additions, tokens, backed_up_at_ms });
+
+/// The key with which nodes sign a backup for somebody who lacks the master key.
+pub fn backup_signer(key: &SealingKey) -> SigningKey {
+    SigningKey::take(&mut key.derive(&[], "coterie backup signatures"))
+}
 
 impl State {
     /// The number of changes so far.
@@ -255,12 +272,17 @@ impl State {
 
     /// The state for a snapshot; nothing if it has never changed.
     pub fn save(&self) -> Vec<u8> {
-        if self.revision() == 0 {
-            Vec::new()
-        } else if self.additions == Additions::default() {
+        let extension = Extension {
+            additions: self.additions.clone(),
+            tokens: self.policy.tokens().clone(),
+            backed_up_at_ms: self.backed_up_at_ms,
+        };
+        if extension != Extension::default() {
+            [&[EXTENDED_FORMAT], &self.to_bytes()[..], &extension.to_bytes()].concat()
+        } else if self.revision() > 0 {
             [&[FORMAT], &self.to_bytes()[..]].concat()
         } else {
-            [&[FORMAT_WITH_ADDITIONS], &self.to_bytes()[..], &self.additions.to_bytes()].concat()
+            Vec::new()
         }
     }
 
@@ -270,9 +292,11 @@ impl State {
     /// If the bytes are not a saved state.
     pub fn restore(bytes: &[u8]) -> Decoded<State> {
         let Some((format, rest)) = bytes.split_first() else { return Ok(State::default()) };
-        if *format == FORMAT_WITH_ADDITIONS {
-            let (state, additions) = <(State, Additions)>::from_bytes(rest)?;
-            return Ok(State { additions, ..state });
+        if *format == EXTENDED_FORMAT {
+            let (mut state, extension) = <(State, Extension)>::from_bytes(rest)?;
+            let Extension { additions, tokens, backed_up_at_ms } = extension;
+            Arc::make_mut(&mut state.policy).restore_tokens(tokens);
+            return Ok(State { additions, backed_up_at_ms, ..state });
         }
         ensure(*format == FORMAT)?;
         State::from_bytes(rest)

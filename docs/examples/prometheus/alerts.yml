@@ -217,3 +217,10 @@ groups:
         annotations:
           summary: "One of your own certificates in {{ $labels.job }} expires within 14 days."
           description: "Renew it with 'coterie certificate set'."
+
+      - alert: CoterieBackupOld
+        expr: min by (job) (coterie_backup_age_seconds) > 2 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest backup of {{ $labels.job }} is more than two days old."
+          description: "Check the timer that runs 'coterie backup'."

@@ -202,3 +202,16 @@ tests:
           - {labels: '{alertname="CoterieMeshRequestsFail"}', value: 1}
           - {labels: '{alertname="CoterieReplicasPending"}', value: 1}
           - {labels: '{alertname="CoterieServiceInPanic"}', value: 1}
+
+  - name: backups have stopped
+    interval: 5s
+    input_series:
+      - {series: 'coterie_backup_age_seconds{job="coterie", instance="1"}', values: '172500+5x120'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="CoterieBackupOld"}', value: 1}

@@ -6,7 +6,8 @@ use base::Prng;
 use crypto::{LinkKey, Random};
 use pool::{PAGE_BYTES, Pool};
 use service::{
-    BootDisk, Capability, DiskLayout, Identity, Machine, Start, Stop, Volume, VolumeDefinition,
+    BootDisk, Capability, DiskLayout, Identity, Machine, MachineArea, Start, Stop, Volume,
+    VolumeDefinition,
 };
 use store::{Kind, Partition};
 use telemetry::{Instruments, Probe};
@@ -30,6 +31,8 @@ pub struct Hardware {
     pub volumes: Vec<Volume>,
     /// The images on the disk, if the machine has booted one of them.
     pub boot: Option<BootDisk>,
+    /// The machine's area, if the disk has room for one.
+    pub area: Option<MachineArea>,
     /// The MAC address of the NIC on a routed network.
     pub mac: [u8; 6],
     /// The MTU of the clients' NIC.
@@ -59,6 +62,7 @@ impl Hardware {
             memory_bytes,
             volumes: Vec::new(),
             boot: None,
+            area: None,
             mac: [2, 0, 0, 0, 0, 1],
             outside_mtu: Settings::MTU_MAX,
             identity: None,
@@ -82,19 +86,24 @@ impl Hardware {
         })
     }
 
-    /// Finds the volumes of services, given the [`DiskLayout::front`] of the disk. Those without buffers are
-    /// left out.
-    pub fn with_volumes(mut self, front: &[u8], buffers: &[(Kind, Pool)]) -> Hardware {
-        let (sectors, has_identity) = (self.disk_sectors, self.identity.is_some());
+    /// The partitions of services on a disk of this size, given its [`DiskLayout::front`].
+    pub fn partitions(front: &[u8], sectors: u64, has_identity: bool) -> Vec<Partition> {
         let mut disk = DiskLayout { front, sectors, has_identity, partitions: Vec::new() };
         for service in SERVICES {
             (service.locate_volumes)(&mut disk);
         }
+        disk.partitions
+    }
+
+    /// Finds the volumes of services, given the [`DiskLayout::front`] of the disk. Those without buffers are
+    /// left out.
+    pub fn with_volumes(mut self, front: &[u8], buffers: &[(Kind, Pool)]) -> Hardware {
+        let partitions = Hardware::partitions(front, self.disk_sectors, self.identity.is_some());
         let volume = |partition: Partition| {
             let (_, blocks) = buffers.iter().find(|(kind, _)| *kind == partition.kind)?;
             Some(Volume { partition, blocks: blocks.clone() })
         };
-        self.volumes = disk.partitions.into_iter().filter_map(volume).collect();
+        self.volumes = partitions.into_iter().filter_map(volume).collect();
         self
     }
 
@@ -112,7 +121,8 @@ impl Hardware {
             .take()
             .map(|it| Identity { keyring: it.keyring.with_tables_up_to(table_bytes), ..it });
         let (disk_sectors, memory_bytes) = (self.disk_sectors, self.memory_bytes);
-        let machine = Machine { disk_sectors, memory_bytes, boot: self.boot.take() };
+        let machine =
+            Machine { disk_sectors, memory_bytes, boot: self.boot.take(), area: self.area.take() };
         let sealing = self.link_key.as_ref().map(|key| &key.sealing);
         Services::start(settings.tracing.collector.is_some(), |service| {
             (service.start)(Start {
@@ -128,6 +138,7 @@ impl Hardware {
                 identity: identity.take_if(|_| service.has(Capability::Signing)),
                 sealing: sealing.filter(|_| service.has(Capability::Secrets)),
                 starts_locked: settings.starts_locked(),
+                token: settings.access.token,
                 volumes: &self.volumes,
                 may_format: settings.may_format,
                 blocks: &self.blocks,

@@ -51,10 +51,10 @@ pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
 pub use reports::clock_difference;
-pub use service::{BootDisk, Identity, ImageSlot, Nic, Stop};
+pub use service::{BootDisk, Identity, ImageSlot, MachineArea, Nic, Stop};
 pub use settings::{
-    Access, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads, Settings,
-    SettingsError, Urls, image_has_setting, settings_marker,
+    Access, CHANGEABLE, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads,
+    Settings, SettingsError, Urls, image_has_setting, settings_marker,
 };
 pub use statistics::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};

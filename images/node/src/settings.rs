@@ -7,6 +7,7 @@
 
 mod access;
 mod names;
+mod overrides;
 mod parser;
 
 use alloc::string::String;
@@ -25,6 +26,7 @@ use telemetry::Tracing;
 pub use access::{Access, Urls};
 pub use names::{image_has_setting, settings_marker};
 pub use net::addresses::{ETCD_PORT, HTTP_PORT, RESP_PORT};
+pub use overrides::CHANGEABLE;
 
 /// The UDP and TCP port of DNS.
 pub const DNS_PORT: u16 = 53;

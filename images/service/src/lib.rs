@@ -58,7 +58,9 @@ pub use request::{
 };
 pub use response::{ErrorCode, Response, ServiceError, forbidden, invalid};
 pub use slice::Slice;
-pub use start::{BootDisk, ImageSlot, Machine, MemorySizes, Start, Started, Stop, Volume};
+pub use start::{
+    BootDisk, ImageSlot, Machine, MachineArea, MemorySizes, Start, Started, Stop, Volume,
+};
 pub use state_machine::{MachineDefinition, Position, SECURITY_MACHINE, StateMachine};
 pub use stream::{Callee, Capacity, Carrier, ClientHello, Peer, Stream, Streams};
 pub use stream_id::{Nic, StreamId, StreamNews};

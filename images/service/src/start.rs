@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::net::{Ipv4Addr, SocketAddrV4};
 
 use base::{ClusterId, Name, NodeId};
@@ -39,6 +40,8 @@ pub struct Start<'a> {
     pub sealing: Option<&'a crypto::SealingKey>,
     /// Whether the node founds a cluster that is to be locked from the start.
     pub starts_locked: bool,
+    /// The hash of the cluster's token in the node's settings.
+    pub token: Option<crypto::Digest>,
     /// The partitions of all services.
     pub volumes: &'a [Volume],
     /// Whether an empty partition may be formatted. Otherwise it has lost its data.
@@ -82,6 +85,25 @@ pub struct Machine {
     pub memory_bytes: usize,
     /// The images on the disk, if the machine has booted one of them.
     pub boot: Option<BootDisk>,
+    /// The machine's area, if the disk has room for one.
+    pub area: Option<MachineArea>,
+}
+
+/// What a start has found in the [machine's area](bootdisk::area).
+#[derive(Clone, Debug)]
+pub struct MachineArea {
+    /// The first sector of the area.
+    pub first_sector: u64,
+    /// The changed settings, as they are on the disk.
+    pub overrides: bootdisk::area::Overrides,
+    /// The words that this start uses instead of the confirmed ones, until they are confirmed too.
+    pub trial: Option<bootdisk::area::Trial>,
+    /// The settings from the user data and the command line. A later one takes precedence.
+    pub given: Vec<String>,
+    /// Checks that a node with the `given` settings would start with these words as its overrides.
+    pub check: fn(given: &[String], words: &str) -> Result<(), String>,
+    /// The end of the previous run's log.
+    pub last_log: Option<bootdisk::area::LastLog>,
 }
 
 /// The images on a bootable disk. They lie before the data, so the numbers of their sectors have wrapped

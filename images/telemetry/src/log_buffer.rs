@@ -91,6 +91,12 @@ impl LogBuffer {
         (self.forgotten + 1..).zip(&self.lines)
     }
 
+    /// The number of lines since the start.
+    #[inline]
+    pub fn count(&self) -> u64 {
+        self.forgotten + self.lines.len() as u64
+    }
+
     /// The next line that the console has not printed yet.
     pub fn next_unprinted(&mut self) -> Option<&Line> {
         let position = self.lines.len() - self.unprinted;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::nodes;
-pub use backup::MasterKey;
+pub use backup::{MasterKey, PublicKey};
 
 /// No file with a key is longer.
 const FILE_MAX_BYTES: u64 = 4_096;
@@ -29,6 +29,20 @@ pub fn read(path: &Path) -> anyhow::Result<MasterKey> {
             .context("not the master key of a cluster")
     };
     key.and_then(parse).with_context(|| format!("{}", path.display()))
+}
+
+/// Reads a file with a public key.
+///
+/// # Errors
+/// If it has none. The message does not quote it.
+pub fn read_public(path: &Path) -> anyhow::Result<PublicKey> {
+    let parse = |bytes: Vec<u8>| {
+        PublicKey::parse(&String::from_utf8_lossy(&bytes))
+            .context("not the whole output of 'key public'")
+    };
+    file::read_start(path, FILE_MAX_BYTES)
+        .and_then(parse)
+        .with_context(|| format!("{}", path.display()))
 }
 
 /// The key in the `given` file of `--key`; or else the cluster's own, if this computer has it.

@@ -67,6 +67,12 @@ pub struct Collector<S> {
 }
 
 impl<S: Read + Write + Seek> Collector<S> {
+    /// Leaves out the secrets, the owner's certificates and the authority, so that the backup can be restored
+    /// under another master key. Returns what is left out, in words.
+    pub fn forget_master_key(&mut self) -> Vec<String> {
+        self.state.forget_master_key()
+    }
+
     /// Begins with the state of one disk.
     pub fn new(origin: Origin, replayed: Replayed, spool: S) -> Collector<S> {
         Collector {

@@ -30,7 +30,7 @@ pub trait Device {
     fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()>;
 }
 
-impl<D: Device> Device for &mut D {
+impl<D: Device + ?Sized> Device for &mut D {
     fn sectors(&self) -> u64 {
         (**self).sectors()
     }

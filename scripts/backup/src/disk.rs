@@ -13,6 +13,7 @@ use store::{Kind, Record, Recovered, Table};
 use crate::device::{Device, Overlay};
 use crate::images::Images;
 use crate::log::{Location, Log};
+use crate::manifest::INDEX_GAP;
 use crate::state::State;
 
 /// The last entry of a log. Of two logs, the one with the greater end is more recent.
@@ -22,6 +23,19 @@ pub struct LogEnd {
     pub term: Term,
     /// The entry's index.
     pub index: LogIndex,
+}
+
+impl LogEnd {
+    /// Whether a restore in place has written this log, and no node has added to it since.
+    pub fn is_rewritten(self) -> bool {
+        self.index > LogIndex(0) && self.index.0.is_multiple_of(INDEX_GAP)
+    }
+
+    /// Of several disks, the one with the greatest rank has what the cluster had last. That is the most
+    /// recent log, unless only an interrupted restore in place has made it so.
+    pub fn rank(self) -> impl Ord {
+        (self.index > LogIndex(0) && !self.is_rewritten(), self)
+    }
 }
 
 /// How far a replica of the ledger has come, according to its signature log.
@@ -94,8 +108,7 @@ impl<'a> NodeDisk<'a> {
     /// # Errors
     /// If it is not the disk of a node.
     pub fn open_any(device: &'a dyn Device) -> anyhow::Result<NodeDisk<'a>> {
-        let mut front = vec![0; Table::FRONT_SECTORS as usize * SECTOR_BYTES];
-        Overlay::new(device, Table::FRONT_SECTORS).read(0, &mut front)?;
+        let front = front_of(device)?;
         let Some(table) = Table::find(&front) else {
             ensure!(front.iter().any(|byte| *byte != 0), "the disk is empty");
             bail!(
@@ -139,7 +152,12 @@ impl<'a> NodeDisk<'a> {
     /// # Errors
     /// If the log cannot be recovered.
     pub fn log_end(&self) -> anyhow::Result<LogEnd> {
-        Ok(end_of(&Log::open(&mut self.overlay(), self.log_location())?.found))
+        Ok(end_of(&self.recovered()?))
+    }
+
+    /// What a start would find in the replicated log.
+    pub(crate) fn recovered(&self) -> anyhow::Result<Recovered> {
+        Ok(Log::open(&mut self.overlay(), self.log_location())?.found)
     }
 
     /// Replays the snapshot and the log, with at most this much memory for data: up to an entry that is known
@@ -186,8 +204,8 @@ impl<'a> NodeDisk<'a> {
         Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, is_rejected, members })
     }
 
-    pub(crate) fn images_partition(&self) -> Option<store::Partition> {
-        self.table.partition(Kind::IMAGES)
+    pub(crate) fn image_partitions(&self) -> Vec<store::Partition> {
+        self.table.partitions.iter().copied().filter(|it| it.kind == Kind::IMAGES).collect()
     }
 
     /// Whether the disk has partitions for the ledger.
@@ -230,10 +248,11 @@ impl<'a> NodeDisk<'a> {
         wanted: &[Digest],
         mut visit: impl FnMut(Digest, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let partition = self.images_partition().filter(|_| !wanted.is_empty());
-        let Some(partition) = partition else { return Ok(()) };
+        if wanted.is_empty() {
+            return Ok(());
+        }
         let mut overlay = self.overlay();
-        let mut images = Images::open(&mut overlay, partition)?;
+        let mut images = Images::open(&mut overlay, &self.image_partitions())?;
         for digest in wanted {
             if let Some(image) = images.read(*digest)? {
                 visit(*digest, &image)?;
@@ -241,6 +260,13 @@ impl<'a> NodeDisk<'a> {
         }
         Ok(())
     }
+}
+
+/// The first sectors of a disk, which have its partition table.
+pub(crate) fn front_of(device: &dyn Device) -> anyhow::Result<Vec<u8>> {
+    let mut front = vec![0; Table::FRONT_SECTORS as usize * SECTOR_BYTES];
+    Overlay::new(device, Table::FRONT_SECTORS).read(0, &mut front)?;
+    Ok(front)
 }
 
 /// The batch that a record of a signature log is about, or 0.
@@ -254,7 +280,7 @@ fn batch_of(record: &Record) -> u64 {
     }
 }
 
-fn end_of(found: &Recovered) -> LogEnd {
+pub(crate) fn end_of(found: &Recovered) -> LogEnd {
     let term = found.terms.last().map_or(found.front_term, |(_, term)| *term);
     LogEnd { term, index: found.last_index }
 }

@@ -1,17 +1,18 @@
 //! Encrypted and signed backups: files of age, version 1 (<https://c2sp.org/age>), for one X25519 key.
 //!
 //! A second stanza, which `age` ignores, has the Ed25519 signature of the content's SHA-256 hash. So knowing
-//! the public key is not enough to make a backup that is accepted. The crate `age` would add 152 crates to
+//! the public key is not enough to make a backup that is accepted: the master key must sign it, or a
+//! node that has a key derived from it. The crate `age` would add 152 crates to
 //! the first build; this is only the framing around the ciphers that the nodes have anyway.
 
 use std::io::{self, BufRead, Read, Seek, Write};
 
 use anyhow::{Context, ensure};
 use base64ct::{Base64Unpadded, Encoding};
-use crypto::{Cipher, Hasher, KEY_BYTES, Random, Signature, TAG_BYTES};
+use crypto::{Cipher, Digest, Hasher, KEY_BYTES, Random, Signature, TAG_BYTES};
 use crypto::{hkdf, hmac, public_key, shared_secret};
 
-use crate::MasterKey;
+use crate::{MasterKey, PublicKey};
 
 /// The first bytes of an encrypted backup.
 pub const ENVELOPE_MAGIC: &str = "age-encryption.org/v1\n";
@@ -34,6 +35,31 @@ type ChunkNonce = [u8; 12];
 #[error("the backup is encrypted with another key")]
 pub struct OtherKey;
 
+/// A file that was just encrypted. It has the key of that one file.
+pub struct Sealed(FileKey);
+
+impl Sealed {
+    /// Decrypts the file again, and returns the hash of its content.
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub fn read_back(&self, mut file: impl BufRead) -> anyhow::Result<Digest> {
+        let header = read_header(&mut file).context(DAMAGED)?;
+        decrypt(&self.0, &header, file, io::sink())
+    }
+}
+
+/// The hash of a backup, which is what is signed.
+///
+/// # Errors
+/// If the file fails.
+pub fn hash_of(mut plain: impl Read + Seek) -> anyhow::Result<Digest> {
+    let mut hasher = Hasher::new();
+    plain.rewind()?;
+    for_chunks(&mut plain, CHUNK_BYTES, |chunk, _| Ok(_ = hasher.update(chunk)))?;
+    Ok(hasher.finish())
+}
+
 /// Encrypts and signs all of `plain`.
 ///
 /// # Errors
@@ -42,15 +68,26 @@ pub fn seal(
     key: &MasterKey,
     random: &mut Random,
     mut plain: impl Read + Seek,
-    mut out: impl Write,
+    out: impl Write,
 ) -> anyhow::Result<()> {
-    let mut hasher = Hasher::new();
-    plain.rewind()?;
-    for_chunks(&mut plain, CHUNK_BYTES, |chunk, _| Ok(_ = hasher.update(chunk)))?;
-    let signature = key.backup_signer().sign_message(&hasher.finish().0);
+    let signature = key.backup_signer().sign_message(&hash_of(&mut plain)?.0);
+    seal_for(&key.public(), &signature, random, plain, out).map(drop)
+}
+
+/// Encrypts all of `plain`, with the signature of its [hash](hash_of).
+///
+/// # Errors
+/// If a file fails.
+pub fn seal_for(
+    key: &PublicKey,
+    signature: &Signature,
+    random: &mut Random,
+    mut plain: impl Read + Seek,
+    mut out: impl Write,
+) -> anyhow::Result<Sealed> {
     let file_key = random.number().to_le_bytes();
     let nonce = random.number().to_le_bytes();
-    out.write_all(header(key, &file_key, random.bytes(), &signature)?.as_bytes())?;
+    out.write_all(header(key, &file_key, random.bytes(), signature)?.as_bytes())?;
     out.write_all(&nonce)?;
     let cipher = Cipher::new(&hkdf(&file_key, &nonce, "payload"));
     plain.rewind()?;
@@ -58,17 +95,19 @@ pub fn seal(
         let tag = cipher.encrypt_with(nonce, &[], chunk);
         Ok(out.write_all(chunk).and_then(|()| out.write_all(&tag))?)
     })?;
-    Ok(out.flush()?)
+    out.flush()?;
+    Ok(Sealed(file_key))
 }
 
 fn header(
-    key: &MasterKey,
+    key: &PublicKey,
     file_key: &FileKey,
     ephemeral: [u8; KEY_BYTES],
     signature: &Signature,
 ) -> anyhow::Result<String> {
     let share = public_key(ephemeral);
-    let cipher = wrapping(key, &share).context("the random bytes are unusable")?;
+    let shared = shared_secret(ephemeral, &key.recipient).context("the public key is unusable")?;
+    let cipher = wrapping(&shared, &share, &key.recipient);
     let mut wrapped = *file_key;
     let tag = cipher.encrypt(0, &[], &mut wrapped);
     let share = Base64Unpadded::encode_string(&share);
@@ -81,13 +120,8 @@ fn header(
 }
 
 /// The cipher for the key of the file.
-fn wrapping(key: &MasterKey, share: &[u8]) -> Option<Cipher> {
-    let salt = [share, &public_key(key.secret)].concat();
-    Some(Cipher::new(&hkdf(
-        &shared_secret(key.secret, share)?,
-        &salt,
-        "age-encryption.org/v1/X25519",
-    )))
+fn wrapping(shared_secret: &[u8], share: &[u8], recipient: &[u8]) -> Cipher {
+    Cipher::new(&hkdf(shared_secret, &[share, recipient].concat(), "age-encryption.org/v1/X25519"))
 }
 
 /// The message authentication code of a header up to [`END`].
@@ -103,18 +137,33 @@ fn authenticator(file_key: &FileKey, header: &str) -> String {
 pub fn unseal(
     keys: &[MasterKey],
     mut file: impl BufRead,
-    mut out: impl Write,
+    out: impl Write,
 ) -> anyhow::Result<&MasterKey> {
     let header = read_header(&mut file).context(DAMAGED)?;
     let found = keys.iter().find_map(|key| Some((key, unwrap(key, &header)?)));
     let (key, file_key) = found.ok_or(OtherKey)?;
-    let (covered, given) = header.split_at(header.rfind(END).context(DAMAGED)? + END.len());
-    ensure!(given == authenticator(&file_key, covered) + "\n", DAMAGED);
     let signature = header.lines().find_map(|line| decode(line.strip_prefix(SIGNATURE_STANZA)?));
+    let hash = decrypt(&file_key, &header, file, out)?;
     let signature = Signature(signature.context("the backup is not signed")?);
+    let signers = [key.backup_signer(), security::backup_signer(&key.sealing())];
+    let is_signed =
+        signers.iter().any(|it| it.verifying_key().verifies_message(&hash.0, &signature));
+    ensure!(is_signed, "the backup is not signed with its key");
+    Ok(key)
+}
+
+/// Checks a header, and decrypts the rest of its file. Returns the hash of the content.
+fn decrypt(
+    file_key: &FileKey,
+    header: &str,
+    mut file: impl BufRead,
+    mut out: impl Write,
+) -> anyhow::Result<Digest> {
+    let (covered, given) = header.split_at(header.rfind(END).context(DAMAGED)? + END.len());
+    ensure!(given == authenticator(file_key, covered) + "\n", DAMAGED);
     let mut nonce = [0; PAYLOAD_NONCE_BYTES];
     file.read_exact(&mut nonce).context(DAMAGED)?;
-    let cipher = Cipher::new(&hkdf(&file_key, &nonce, "payload"));
+    let cipher = Cipher::new(&hkdf(file_key, &nonce, "payload"));
     let mut hasher = Hasher::new();
     for_chunks(&mut file, CHUNK_BYTES + TAG_BYTES, |chunk, nonce| {
         let (text, tag) = chunk.split_last_chunk_mut().context(DAMAGED)?;
@@ -122,11 +171,8 @@ pub fn unseal(
         hasher.update(text);
         Ok(out.write_all(text)?)
     })?;
-    let is_signed =
-        key.backup_signer().verifying_key().verifies_message(&hasher.finish().0, &signature);
-    ensure!(is_signed, "the backup is not signed with its key");
     out.flush()?;
-    Ok(key)
+    Ok(hasher.finish())
 }
 
 fn read_header(file: &mut impl BufRead) -> io::Result<String> {
@@ -148,7 +194,8 @@ fn unwrap(key: &MasterKey, header: &str) -> Option<FileKey> {
         let body: [u8; FILE_KEY_BYTES + TAG_BYTES] = decode(body)?;
         let mut file_key = *body.first_chunk()?;
         let tag = body.last_chunk()?;
-        wrapping(key, &share)?.decrypt(0, &[], &mut file_key, tag).ok().map(|()| file_key)
+        let cipher = wrapping(&shared_secret(key.secret, &share)?, &share, &public_key(key.secret));
+        cipher.decrypt(0, &[], &mut file_key, tag).ok().map(|()| file_key)
     })
 }
 
@@ -237,11 +284,39 @@ mod tests {
         let key = MasterKey::new([1; 32]);
         let signature =
             MasterKey::new([2; 32]).backup_signer().sign_message(&crypto::Digest::of(&[]).0);
-        let mut file = header(&key, &[3; 16], [4; 32], &signature).unwrap().into_bytes();
+        let mut file = header(&key.public(), &[3; 16], [4; 32], &signature).unwrap().into_bytes();
         let cipher = Cipher::new(&hkdf(&[3; 16], &[5; 16], "payload"));
         file.extend([5; 16]);
         file.extend(cipher.encrypt_with([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], &[], &mut []));
         assert!(opened(&key, &file).unwrap_err().to_string().contains("not signed with"));
+    }
+
+    #[test]
+    fn a_public_key_encrypts_what_a_node_has_signed() {
+        let key = MasterKey::new([1; 32]);
+        let text = key.public().to_text();
+        let public =
+            PublicKey::parse(&format!("\u{feff}{}", text.replace('\n', "\r\n\r\n"))).unwrap();
+        assert_eq!(public.name, key.name());
+        let hash = Digest::of(b"content");
+        for (signer, is_accepted) in [(&key, true), (&MasterKey::new([2; 32]), false)] {
+            let signature = security::backup_signer(&signer.sealing()).sign_message(&hash.0);
+            let (plain, mut file) = (io::Cursor::new(b"content"), Vec::new());
+            let sealed =
+                seal_for(&public, &signature, &mut Random::predictable(1), plain, &mut file)
+                    .unwrap();
+            assert_eq!(sealed.read_back(&file[..]).unwrap(), hash);
+            assert_eq!(opened(&key, &file).is_ok(), is_accepted);
+        }
+        for wrong in [
+            "",
+            &key.to_text(),
+            &text.repeat(2),
+            &text[..text.len() - 2],
+            text.lines().last().unwrap(),
+        ] {
+            assert_eq!(PublicKey::parse(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

@@ -129,11 +129,16 @@ impl<R: Read + Seek> Backup<R> {
         self.state.lock(unix_ms)
     }
 
+    /// The digest of the image at this index of the manifest.
+    pub(crate) fn digest_of_image(&self, index: usize) -> anyhow::Result<Digest> {
+        let bytes = FromHex::from_hex(&self.manifest.images[index].digest);
+        bytes.map(Digest).ok().context("the digest of an image is invalid")
+    }
+
     /// The image at this index of the manifest.
     pub(crate) fn image(&mut self, index: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
         let text = &self.manifest.images[index].digest;
-        let digest =
-            Digest(FromHex::from_hex(text).ok().context("the digest of an image is invalid")?);
+        let digest = self.digest_of_image(index)?;
         let image = self.reader.read(&image_member(text), BLOB_MAX_BYTES as u64)?;
         ensure!(Digest::of(&image) == digest, "image sha256:{digest} has another digest");
         Ok((digest, image))

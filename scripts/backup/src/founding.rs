@@ -18,12 +18,8 @@ use store::{Partition, SnapshotMeta};
 use crate::device::{Device, Overlay, Sparse};
 use crate::file::Backup;
 use crate::genesis::{self, Logs};
-use crate::images::Images;
+use crate::images::{Images, Room};
 use crate::log::{Location, Log};
-
-/// How far the log of a new cluster begins behind the backup. Indices are the versions of keys, and fencing
-/// tokens. The old cluster has issued more of them after the backup, and none may be used again.
-pub const INDEX_GAP: u64 = 1_000_000_000_000;
 
 /// The disks of a new cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,14 +42,13 @@ pub struct NewCluster<'a> {
     pub shape: Shape,
     /// The secret key of each node, if it has a ledger.
     pub secrets: &'a [[u8; KEY_BYTES]],
-    /// See [`INDEX_GAP`].
+    /// See [`INDEX_GAP`](crate::INDEX_GAP).
     pub index_gap: u64,
 }
 
 /// The images that a disk gets.
-#[derive(Clone)]
 struct Share {
-    free_blocks: u64,
+    free: Room,
     /// Indices in the manifest.
     images: Vec<usize>,
 }
@@ -63,10 +58,10 @@ impl Shape {
         self.has_ledger.then(|| Region::of(self.disk_sectors))
     }
 
-    pub(crate) fn images(self) -> Option<Partition> {
+    pub(crate) fn images(self) -> Vec<Partition> {
         let ledger = Vec::from_iter(self.region().into_iter().flat_map(Region::partitions));
-        containers_service::find_partition(&[], self.disk_sectors, &ledger)
-            .filter(|_| self.has_images)
+        let found = containers_service::find_partitions(&[], self.disk_sectors, &ledger);
+        if self.has_images { found } else { Vec::new() }
     }
 
     pub(crate) fn log_location(self, owner: (ClusterId, NodeId)) -> Location {
@@ -114,10 +109,16 @@ impl<R: Read + Seek> Backup<R> {
     /// any has a second.
     pub(crate) fn place_images(&self, shape: Shape) -> anyhow::Result<Vec<Vec<usize>>> {
         let mut empty = Sparse::new(shape.disk_sectors);
-        let images = shape.images().map(|partition| Images::open(&mut empty, partition));
-        let room = images.transpose()?.map(Images::room).unwrap_or_default();
+        self.share_images(&vec![
+            Images::open(&mut empty, &shape.images())?.room();
+            shape.nodes.into()
+        ])
+    }
+
+    /// Like [`Backup::place_images`], for disks with this much room each.
+    pub(crate) fn share_images(&self, rooms: &[Room]) -> anyhow::Result<Vec<Vec<usize>>> {
         let mut shares =
-            vec![Share { free_blocks: room.blocks, images: Vec::new() }; shape.nodes.into()];
+            Vec::from_iter(rooms.iter().map(|room| Share { free: *room, images: Vec::new() }));
         let blocks_of = |image: usize| {
             blocks_for(self.manifest.images[image].bytes.try_into().unwrap_or(u32::MAX)) as u64
         };
@@ -128,13 +129,14 @@ impl<R: Read + Seek> Backup<R> {
             for &image in &largest_first {
                 let blocks = blocks_of(image);
                 let has_room = |share: &&mut Share| {
-                    share.free_blocks >= blocks
-                        && share.images.len() < room.slots
+                    share.free.blocks >= blocks
+                        && share.free.slots > 0
                         && !share.images.contains(&image)
                 };
-                match shares.iter_mut().filter(has_room).max_by_key(|share| share.free_blocks) {
+                match shares.iter_mut().filter(has_room).max_by_key(|share| share.free.blocks) {
                     Some(share) => {
-                        share.free_blocks -= blocks;
+                        share.free.blocks -= blocks;
+                        share.free.slots -= 1;
                         share.images.push(image);
                     }
                     None => ensure!(copy > 0, "the disks have no room for all {count} images"),
@@ -170,7 +172,7 @@ impl<R: Read + Seek> Backup<R> {
             Log::format(disk, location.clone())
                 .map(drop)
                 .and_then(|()| self.write_state(disk, location, &meta))
-                .and_then(|()| self.write_images(disk, new.shape.images(), &images))
+                .and_then(|()| self.write_images(disk, &new.shape.images(), &images))
                 .and_then(|()| write_ledger(disk, new.shape, owner, &logs))
                 .with_context(|| format!("the disk of node {id}"))?;
         }
@@ -215,16 +217,25 @@ impl<R: Read + Seek> Backup<R> {
         Ok(())
     }
 
+    /// Adds the images at these indices of the manifest. Other images are only removed if they are in the
+    /// way.
     pub(crate) fn write_images(
         &mut self,
         disk: &mut dyn Device,
-        partition: Option<Partition>,
+        partitions: &[Partition],
         indices: &[usize],
     ) -> anyhow::Result<()> {
         if indices.is_empty() {
             return Ok(());
         }
-        let mut images = Images::open(disk, partition.context("it has no partition for images")?)?;
+        ensure!(!partitions.is_empty(), "it has no partition for images");
+        let mut images = Images::open(disk, partitions)?;
+        if !images
+            .has_room_for(&Vec::from_iter(indices.iter().map(|it| self.manifest.images[*it].bytes)))
+        {
+            let digests = indices.iter().map(|index| self.digest_of_image(*index));
+            images.retain(&digests.collect::<anyhow::Result<Vec<_>>>()?)?;
+        }
         indices.iter().try_for_each(|index| {
             let (digest, image) = self.image(*index)?;
             if images.read(digest)?.is_some() { Ok(()) } else { images.write(digest, &image) }

@@ -1,8 +1,7 @@
-//! The partition with the images of containers.
+//! The partitions with the images of containers.
 
 use anyhow::{Context, bail};
-use base::limits::BLOBS_MAX;
-use blobs::{BLOCK_BYTES, Event, Store};
+use blobs::{BLOCK_BYTES, Event, Store, blocks_for};
 use crypto::Digest;
 use pool::Pool;
 use store::Partition;
@@ -10,7 +9,7 @@ use store::Partition;
 use crate::device::{Device, execute};
 
 /// What an empty partition can hold.
-#[derive(Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Room {
     /// The number of images.
     pub(crate) slots: usize,
@@ -25,8 +24,9 @@ pub(crate) struct Images<'a> {
 }
 
 impl<'a> Images<'a> {
-    pub(crate) fn open(device: &'a mut dyn Device, at: Partition) -> anyhow::Result<Images<'a>> {
-        let store = Store::new(at.first, at.sectors, Pool::on_heap(1, BLOCK_BYTES), 0);
+    pub(crate) fn open(device: &'a mut dyn Device, at: &[Partition]) -> anyhow::Result<Images<'a>> {
+        let ranges = Vec::from_iter(at.iter().map(|it| it.first..it.end()));
+        let store = Store::on(&ranges, Pool::on_heap(1, BLOCK_BYTES), 0);
         let mut images = Images { device, store };
         images.drive()?;
         Ok(images)
@@ -41,8 +41,8 @@ impl<'a> Images<'a> {
     }
 
     /// The room of an empty partition.
-    pub(crate) fn room(mut self) -> Room {
-        let slots = (0..BLOBS_MAX).take_while(|_| self.store.begin().is_ok()).count();
+    pub(crate) fn room(self) -> Room {
+        let slots = self.store.free_entries();
         Room { slots, blocks: self.store.capacity_bytes() / BLOCK_BYTES as u64 }
     }
 
@@ -56,6 +56,21 @@ impl<'a> Images<'a> {
             image.extend_from_slice(&bytes);
         }
         Ok((Digest::of(&image) == digest).then_some(image))
+    }
+
+    /// Whether there are enough free blocks and entries for images of these sizes in bytes.
+    pub(crate) fn has_room_for(&self, sizes: &[u64]) -> bool {
+        let blocks = |bytes: &u64| blocks_for((*bytes).try_into().unwrap_or(u32::MAX)) as u64;
+        sizes.iter().map(blocks).sum::<u64>() * BLOCK_BYTES as u64 <= self.store.free_bytes()
+            && self.store.free_entries() >= sizes.len()
+    }
+
+    /// Removes all images but these.
+    pub(crate) fn retain(&mut self, wanted: &[Digest]) -> anyhow::Result<()> {
+        for digest in Vec::from_iter(self.store.digests().filter(|it| !wanted.contains(it))) {
+            self.store.remove(&digest);
+        }
+        self.drive().map(drop)
     }
 
     /// Stores an image, and reads it back.

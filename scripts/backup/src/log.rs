@@ -191,6 +191,13 @@ impl<'a> Log<'a> {
         self.close()
     }
 
+    /// Raises the number of the last start, and replaces the notes.
+    pub(crate) fn renumber(mut self, start: u64, notes: Vec<u8>) -> anyhow::Result<()> {
+        self.store().skip_to_start(start);
+        self.store().keep_notes(notes, Instant::ORIGIN);
+        self.close()
+    }
+
     /// Writes the first records of one of the ledger's logs.
     pub(crate) fn fill(mut self, records: &[(u8, Bytes)]) -> anyhow::Result<()> {
         let record = |((kind, payload), index): (&(u8, Bytes), u64)| Record {

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::Keys;
 
+/// How far the log of a new cluster begins behind the backup. Indices are the versions of keys, and fencing
+/// tokens. The old cluster has issued more of them after the backup, and none may be used again.
+pub const INDEX_GAP: u64 = 1_000_000_000_000;
+
 /// The member `manifest.json`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Manifest {

@@ -5,9 +5,47 @@ use std::fmt;
 
 use base::{ClusterId, NodeId};
 use bech32::{Bech32, Hrp};
-use crypto::{KEY_BYTES, LinkKey, SealingKey, SigningKey, hkdf};
+use crypto::{KEY_BYTES, LinkKey, SealingKey, SigningKey, hkdf, public_key};
 
 const PREFIX: Hrp = Hrp::parse_unchecked("age-secret-key-");
+const PUBLIC_PREFIX: Hrp = Hrp::parse_unchecked("age");
+/// What precedes the name of the master key in the file of its public key.
+const PUBLIC_HEADING: &str = "# The public key of the master key ";
+
+/// The public half of a master key, with which anybody can encrypt a backup. Its text is a recipient of
+/// `age`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PublicKey {
+    /// The name of the master key.
+    pub name: String,
+    pub(crate) recipient: [u8; KEY_BYTES],
+}
+
+impl PublicKey {
+    /// Reads what [`PublicKey::to_text`] has written.
+    pub fn parse(text: &str) -> Option<PublicKey> {
+        let mut lines =
+            text.trim_start_matches('\u{feff}').lines().map(str::trim).filter(|it| !it.is_empty());
+        let name = lines.next()?.strip_prefix(PUBLIC_HEADING)?.split(' ').next()?.into();
+        let (_, bytes) =
+            bech32::decode(lines.next()?).ok().filter(|(prefix, _)| *prefix == PUBLIC_PREFIX)?;
+        Some(PublicKey { name, recipient: bytes.try_into().ok()? })
+            .filter(|_| lines.next().is_none())
+    }
+
+    /// The text of the key's file.
+    ///
+    /// # Panics
+    /// Never: 32 bytes are few enough.
+    pub fn to_text(&self) -> String {
+        let key =
+            bech32::encode_lower::<Bech32>(PUBLIC_PREFIX, &self.recipient).expect("it is short");
+        format!(
+            "{PUBLIC_HEADING}{} of a Coterie cluster. It cannot open anything.\n{key}\n",
+            self.name
+        )
+    }
+}
 
 /// The key, and its predecessor until that is retired. Its text is an identity of `age`, so that program can
 /// decrypt backups.
@@ -76,6 +114,11 @@ impl MasterKey {
     /// A name for the key that reveals nothing. Nodes show the same.
     pub fn name(&self) -> String {
         self.alone().sealing().name().to_string()
+    }
+
+    /// The public half of this key.
+    pub fn public(&self) -> PublicKey {
+        PublicKey { name: self.name(), recipient: public_key(self.secret) }
     }
 
     /// The key of secrets and of the certificate authority.

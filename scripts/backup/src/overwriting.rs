@@ -11,9 +11,9 @@ use store::{Partition, SnapshotMeta};
 use crate::device::Device;
 use crate::disk::{LogEnd, NodeDisk, Replayed};
 use crate::file::Backup;
-use crate::founding::{INDEX_GAP, Shape};
+use crate::founding::Shape;
 use crate::log::Location;
-use crate::manifest::Contents;
+use crate::manifest::{Contents, INDEX_GAP};
 use crate::state::State;
 
 /// Far more than an empty cluster has, and enough for a state that is restored already. It is only reserved.
@@ -30,7 +30,7 @@ struct Found {
     latest_term: Term,
     members: Vec<u8>,
     log: Location,
-    images: Option<Partition>,
+    images: Vec<Partition>,
     has_ledger: bool,
 }
 
@@ -49,6 +49,7 @@ impl<R: Read + Seek> Backup<R> {
             && security.secrets.is_empty()
             && security.certificates.is_empty()
             && security.additions == security::Additions::default()
+            && *security.policy.tokens() == acl::Tokens::default()
             && security.policy.users().len() <= acl::Policy::default().users().len();
         is_empty && state.index() < self.first_index()
             || it == Contents { index: self.first_index().0, ..self.state.contents() }
@@ -76,7 +77,7 @@ impl<R: Read + Seek> Backup<R> {
         })?;
         for (((id, disk), found), share) in disks.iter_mut().zip(found).zip(shares) {
             let name = || format!("the disk of node {id}");
-            self.write_images(disk, found.images, &share).with_context(name)?;
+            self.write_images(disk, &found.images, &share).with_context(name)?;
             if found.end.index != meta.index {
                 self.write_state(disk, found.log, &meta).with_context(name)?;
             }
@@ -95,7 +96,7 @@ impl<R: Read + Seek> Backup<R> {
             disk.replay(None, MEMORY_BYTES).with_context(|| format!("the disk of node {id}"))?;
         ensure!(self.may_replace(&state), NotEmpty(id));
         let log = disk.log_location();
-        let images = disk.images_partition();
+        let images = disk.image_partitions();
         let has_ledger = disk.has_ledger();
         Ok(Found { end, latest_term, members, log, images, has_ledger })
     }

@@ -15,7 +15,18 @@ use node::offline::Replay;
 use sched::state::Capacities;
 use store::SNAPSHOT_BLOCK_BYTES;
 
-use crate::manifest::Contents;
+use crate::manifest::{Contents, INDEX_GAP};
+
+/// What the audit trail records about a restore in place.
+#[derive(Clone, Debug)]
+pub struct Occasion {
+    /// The name of the user who restores.
+    pub actor: String,
+    /// What is restored, in one line.
+    pub text: String,
+    /// The date, in milliseconds since 1970.
+    pub unix_ms: u64,
+}
 
 /// The store, the registry of the mesh, and the containers.
 #[derive(Debug)]
@@ -26,6 +37,15 @@ pub struct State {
     registry: Registry,
     schedule: sched::state::State,
     security: security::State,
+    /// What was left out, because only the cluster that the state comes from may have it.
+    own: Own,
+}
+
+/// The credentials and the audit trail of a cluster, with nothing left out.
+#[derive(Debug, Default)]
+struct Own {
+    security: security::State,
+    mesh_token: Option<mesh::federation::Token>,
 }
 
 impl State {
@@ -36,9 +56,11 @@ impl State {
         let mut registry = Registry::new();
         let mut schedule = sched::state::State::new(Capacities::NODE);
         let mut security = security::State::default();
+        let mut own = Own::default();
         for (id, saved) in &mut states {
             if *id == REGISTRY {
                 registry.restore(saved).context("the registry")?;
+                own.mesh_token = registry.token();
                 registry.forget_token();
                 forget_replicas(&mut registry)?;
                 *saved = registry.save().into();
@@ -48,13 +70,14 @@ impl State {
                 *saved = schedule.save().into();
             } else if *id == security_service::MACHINE.0 {
                 security = security::State::restore(saved).context("the users")?;
+                own.security = security.clone();
                 // The new cluster has other members, and another ledger.
                 security.members = Default::default();
                 security.trail.anchor = Default::default();
                 *saved = security.save().into();
             }
         }
-        Ok(State { machine, states, registry, schedule, security })
+        Ok(State { machine, states, registry, schedule, security, own })
     }
 
     /// The store.
@@ -95,6 +118,58 @@ impl State {
                 security::Change { actor: "restore".into(), action: security::Action::Lock(true) };
             self.security.apply(&change, unix_ms)?;
             *saved = self.security.save().into();
+        }
+        Ok(())
+    }
+
+    fn set_security(&mut self, security: security::State) {
+        self.set_saved(security_service::MACHINE.0, security.save());
+        self.security = security;
+    }
+
+    fn set_saved(&mut self, machine: u16, saved: Vec<u8>) {
+        match self.states.iter_mut().find(|(id, _)| *id == machine) {
+            Some((_, known)) => *known = saved.into(),
+            None => self.states.push((machine, saved.into())),
+        }
+    }
+
+    /// Drops all that only the master key opens, so that another key will do. Returns what that was, in
+    /// words.
+    pub(crate) fn forget_master_key(&mut self) -> Vec<String> {
+        let mut security = self.security.clone();
+        let secrets = security.secrets.drain(..).map(|it| format!("the secret '{}'", it.name));
+        let certificates =
+            security.certificates.drain(..).map(|it| format!("the certificate '{}'", it.name));
+        let dropped = secrets.chain(certificates).collect();
+        security.additions.by_address.clear();
+        security.authorities = security::Authorities::default();
+        self.set_security(security);
+        dropped
+    }
+
+    /// Makes this the state at `index` of the cluster whose state is `present`. That cluster keeps its
+    /// settings, its credentials and its audit trail, which gets a record of the occasion.
+    pub(crate) fn succeed(
+        &mut self,
+        present: &State,
+        index: LogIndex,
+        occasion: &Occasion,
+    ) -> anyhow::Result<()> {
+        self.machine.apply_settings(index, present.machine.settings());
+        self.machine.forget_history();
+        let mut security = present.own.security.clone();
+        let Occasion { actor, text, unix_ms } = occasion;
+        let is_repeated = present.index().0.is_multiple_of(INDEX_GAP)
+            && security.trail.records.last().is_some_and(|last| last.text == *text);
+        if !is_repeated {
+            security.trail.append(*unix_ms, actor, text.clone());
+        }
+        self.set_security(security);
+        if let Some(token) = present.own.mesh_token {
+            let command = Command::SetToken { token }.encode();
+            self.registry.apply(&command).map_err(|refusal| anyhow!("{refusal:?}"))?;
+            self.set_saved(REGISTRY, self.registry.save());
         }
         Ok(())
     }

@@ -4,11 +4,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use hostkit::arguments::{absolute_path, file_or_stream};
+use hostkit::program::UsageError;
 use hostkit::state_dir::StateDir;
+use launcher::creation::Options;
 use launcher::creation::config::UpArguments;
 use operations::Target;
 use operations::backups::{
-    IfIncomplete, Protection, Recover, Source, back_up, recover, restore, verify,
+    Consent, IfIncomplete, Protection, Recover, Source, back_up, recover, restore,
+    restore_in_place, verify,
 };
 
 use crate::{audit, import};
@@ -25,21 +28,41 @@ pub(crate) enum Command {
         /// Encrypt and sign it with the master key, as always for a locked cluster, or one with secrets
         #[arg(long)]
         encrypt: bool,
+        /// Encrypt it with this output of 'key public' instead, and let a node sign it
+        #[arg(long, value_name = "FILE", value_parser = absolute_path())]
+        #[arg(conflicts_with_all = ["key", "verify"])]
+        public_key: Option<PathBuf>,
+        /// The master key is lost: leave out the secrets and certificates, and encrypt it with a new key
+        #[arg(long, conflicts_with_all = ["key", "verify", "public_key"])]
+        new_key: bool,
     },
     /// Create a new cluster from a backup, and compare the two
     ///
     /// Takes the options of 'up'; by default the new cluster is like the old one. With --context or
     /// --endpoint, it fills that cluster instead, which must be empty.
+    ///
+    /// With --in-place, it replaces the data of any cluster. That cluster keeps its users, its secrets, its
+    /// audit trail and its ledger.
     Restore {
         #[command(flatten)]
         file: BackupFile,
+        /// Overwrite the data of the cluster that exists, after showing what is lost
+        #[arg(long, conflicts_with = "verify")]
+        in_place: bool,
+        /// With --in-place: do not ask first
+        #[arg(long, requires = "in_place")]
+        yes: bool,
+        /// With --in-place: only show what would be lost
+        #[arg(long, requires = "in_place")]
+        dry_run: bool,
         #[command(flatten)]
         up: UpArguments,
     },
     /// List what the surviving disks have and may lack, and make a new cluster or a backup from them
     ///
     /// A local cluster is replaced by a new one, which takes the options of 'up'. With --output, the data of
-    /// any cluster, or of copies of its disks, becomes a backup that 'restore' puts on new machines.
+    /// any cluster, or of copies of its disks, becomes a backup that 'restore' puts on new machines. With
+    /// --in-place, any cluster continues on its own machines, which must all be there.
     Recover(Recover),
     /// Copy the keys and leases of a running etcd into the cluster, and compare the two
     ///
@@ -105,12 +128,26 @@ impl Command {
             Self::Backup { file, .. } | Self::Restore { file, .. } if file.verify => {
                 verify(state, file.source(), file.is_json)?
             }
-            Self::Backup { file, force, encrypt } => {
-                let protection = Protection { is_wanted: encrypt, key: file.key };
+            Self::Backup { file, force, encrypt, public_key, new_key } => {
+                let protection = Protection {
+                    is_wanted: encrypt,
+                    key: file.key,
+                    public_key,
+                    is_key_lost: new_key,
+                };
                 let if_incomplete = if force { IfIncomplete::Write } else { IfIncomplete::Refuse };
                 back_up(&target?, &file.path, &protection, if_incomplete, file.is_json)?
             }
-            Self::Restore { file, up } => {
+            Self::Restore { file, up, in_place: true, yes, dry_run } => {
+                anyhow::ensure!(
+                    up.load()? == Options::default(),
+                    UsageError("the options of 'up' do not apply to --in-place".into())
+                );
+                let consent =
+                    Consent { is_dry_run: dry_run, is_confirmed: yes, is_json: file.is_json };
+                restore_in_place(&target?, file.source(), consent)?
+            }
+            Self::Restore { file, up, .. } => {
                 restore(&target?, file.source(), up.load()?, file.is_json)?
             }
             Self::Recover(arguments) => recover(state, target, arguments)?,

@@ -1,5 +1,9 @@
 //! `context`: names for clusters that run elsewhere.
 
+use std::path::PathBuf;
+
+use api::master_key;
+use hostkit::arguments::absolute_path;
 use hostkit::program::UsageError;
 use hostkit::state_dir::StateDir;
 use operations::{Location, Target};
@@ -12,6 +16,10 @@ pub(crate) struct Request {
     /// The context
     #[arg(value_name = "NAME")]
     subject: Option<String>,
+    /// For 'add': the file with the master key, which the context then keeps; it also replaces --ca-file
+    /// until the authority is rotated
+    #[arg(long, value_name = "FILE", value_parser = absolute_path())]
+    key: Option<PathBuf>,
     /// Print the list as JSON
     #[arg(long = "json")]
     is_json: bool,
@@ -33,11 +41,19 @@ impl Request {
     }
 
     pub(crate) fn run(&self, state: &StateDir, target: &Target) -> anyhow::Result<()> {
+        if self.key.is_some() && !self.connects() {
+            return Err(UsageError("only 'add' takes --key".into()).into());
+        }
         match (self.action.unwrap_or(Action::List), self.subject.as_deref()) {
             (Action::List, None) => contexts::list(state, self.is_json),
             (Action::Unset, None) => contexts::set_in_use(state, None),
             (Action::Add, Some(name)) => match target.location() {
-                Location::Remote(locator) => locator.connect()?.add_context(name),
+                Location::Remote(locator) => match &self.key {
+                    Some(file) => {
+                        locator.connect_with_key(&master_key::read(file)?)?.add_context(name)
+                    }
+                    None => locator.connect()?.add_context(name),
+                },
                 Location::Local(_) => {
                     anyhow::bail!("name a node of the cluster with --endpoint URL")
                 }

@@ -1,4 +1,4 @@
-//! The commands for one node.
+//! The commands for single nodes.
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use api::Cluster;
 use hostkit::program::UsageError;
 use launcher::console;
-use operations::{Target, power};
+use operations::{Target, power, restart, settings};
 
 use crate::containers::{self, Replica};
 
@@ -16,6 +16,41 @@ pub(crate) enum Command {
     Start(Node),
     /// Shut a node down
     Stop(Node),
+    /// Restart nodes one by one, while the cluster keeps serving
+    ///
+    /// Replicas are moved first, as by 'remove'. A node whose disk has at least doubled uses the new space.
+    Reboot {
+        /// The numbers of the nodes (default: all)
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        options: restart::Options,
+    },
+    /// List, set or unset settings of nodes, such as their address, DNS servers and labels
+    ///
+    /// The nodes restart one by one, and keep the change on their disks. A node that is cut off by a change
+    /// goes back by itself. The names are hosts, network, dns, mtu, labels, region, zone, resources, trace,
+    /// otlp, otlp_encoding, otlp_compression, urls and etcd_urls.
+    Settings {
+        /// list (default); set; or unset, to return to the hypervisor's value
+        action: Option<SettingsAction>,
+        /// What to set or unset
+        #[arg(value_name = "NAME[=VALUE]")]
+        words: Vec<String>,
+        /// Only this node; may be repeated (default: all)
+        #[arg(long = "node", value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        options: restart::Options,
+    },
+    /// Tell nodes whose addresses have all changed where the others are, and update the context
+    Relocate {
+        /// The new addresses of the nodes, in any order
+        #[arg(value_name = "ADDRESS", required = true, value_parser = remote::access::parse_endpoint)]
+        urls: Vec<String>,
+        #[command(flatten)]
+        options: restart::Options,
+    },
     /// Kill a node's machine, like a power failure
     Kill(Node),
     /// Pause a node's machine
@@ -41,7 +76,8 @@ pub(crate) enum Command {
         /// Keep printing what is added
         #[arg(short, long)]
         follow: bool,
-        /// The output of the replica that has failed in an update, or was replaced last
+        /// The end of a node's previous run; or the output of the replica that has failed in an update, or
+        /// was replaced last
         #[arg(short, long, conflicts_with = "follow")]
         previous: bool,
     },
@@ -51,6 +87,13 @@ pub(crate) enum Command {
 pub(crate) struct Node {
     /// The number of the node
     node: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum SettingsAction {
+    List,
+    Set,
+    Unset,
 }
 
 #[derive(Clone, Debug)]
@@ -72,6 +115,16 @@ impl Command {
         match self {
             Self::Start(Node { node }) => power::start(&target.open_local()?, &node)?,
             Self::Stop(Node { node }) => power::stop(&target.open_local()?, &node)?,
+            Self::Reboot { nodes, options } => restart::run(&*target.open()?, &nodes, &options)?,
+            Self::Settings { action: None | Some(SettingsAction::List), words, nodes, options } => {
+                anyhow::ensure!(words.is_empty(), UsageError("'list' takes no settings".into()));
+                settings::list(&*target.open()?, &nodes, options.is_json)?
+            }
+            Self::Settings { action, words, nodes, options } => {
+                let changes = settings::parse_changes(&words, action == Some(SettingsAction::Set))?;
+                settings::change(&*target.open()?, &nodes, &changes, &options)?
+            }
+            Self::Relocate { urls, options } => settings::relocate(target, &urls, &options)?,
             Self::Kill(Node { node }) => power::kill(&target.open_local()?, &node)?,
             Self::Pause(Node { node }) => power::pause(&target.open_local()?, &node)?,
             Self::Resume(Node { node }) => power::resume(&target.open_local()?, &node)?,
@@ -81,12 +134,12 @@ impl Command {
             }
             Self::Sh { node, command } => return run_in_shell(&*target.open()?, &node, &command),
             Self::Logs { source, follow, previous } => match source {
-                LogSource::Node(_) if previous => {
-                    return Err(UsageError("--previous needs a container".into()).into());
-                }
                 LogSource::Node(node) => {
                     let cluster = target.open()?;
-                    cluster.print_log(cluster.description().parse_node(&node)?, follow)?
+                    match cluster.description().parse_node(&node)? {
+                        node if previous => remote::log::print_previous(&*cluster, node)?,
+                        node => cluster.print_log(node, follow)?,
+                    }
                 }
                 LogSource::Replica(it) => {
                     containers::logs::show(&*target.open()?, &it, previous, follow)?

@@ -45,7 +45,7 @@ pub struct Drain {
     is_json: bool,
 }
 
-/// How `remove` and `upgrade` drain a node.
+/// How a node is drained before it is removed or restarted.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct DrainPolicy {
     /// How long to wait for replicas and connections to leave a node
@@ -55,6 +55,12 @@ pub(crate) struct DrainPolicy {
     /// Go on even if replicas or the last copy of an image are lost
     #[arg(long = "force")]
     is_forced: bool,
+}
+
+impl Default for DrainPolicy {
+    fn default() -> DrainPolicy {
+        DrainPolicy { wait_s: WAIT_DEFAULT_S, is_forced: false }
+    }
 }
 
 /// The node that is drained, and those that can be asked about it.

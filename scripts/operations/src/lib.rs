@@ -6,6 +6,7 @@
 
 pub mod backups;
 pub mod containers;
+pub mod diagnosis;
 pub mod down;
 pub mod drain;
 pub mod host_ports;
@@ -15,6 +16,8 @@ pub mod members;
 pub mod overview;
 pub mod power;
 mod report;
+pub mod restart;
+pub mod settings;
 mod target;
 pub mod up;
 pub mod upgrade;

@@ -1,5 +1,6 @@
 //! `status` and `list`: what runs on this host.
 
+use std::collections::BTreeSet;
 use std::io::{Write, stdout};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub fn show_status(cluster: &dyn Cluster, is_json: bool, is_check: bool) -> anyh
         let is_on = nodes.iter().any(|status| status.pid.is_some() || status.raft.is_some());
         if let Some(note) = rejected_majority(cluster, &nodes) {
             writeln!(stdout(), "{note}")?;
+        } else if let Some(note) = separated(cluster, &nodes) {
+            writeln!(stdout(), "{note}")?;
         } else if let Some(replicas) = replicas.filter(|it| is_on || !it.has_quorum()) {
             let notes = [replicas.problem(), replicas.shortage()];
             notes.iter().flatten().try_for_each(|note| writeln!(stdout(), "{note}"))?;
@@ -49,17 +52,34 @@ pub fn show_status(cluster: &dyn Cluster, is_json: bool, is_check: bool) -> anyh
 }
 
 /// What to do if so many nodes are rejected that the others are no majority.
-fn rejected_majority(cluster: &dyn Cluster, nodes: &[NodeStatus]) -> Option<String> {
+pub(crate) fn rejected_majority(cluster: &dyn Cluster, nodes: &[NodeStatus]) -> Option<String> {
     let (rejected, others): (Vec<_>, Vec<_>) =
         nodes.iter().partition(|it| it.health.name == "rejected");
     let survivor =
         others.first().or(rejected.first()).filter(|_| rejected.len() >= others.len())?;
     Some(format!(
         "The other nodes are no majority, so the cluster can neither serve nor replace nodes. This happens \
-         when machines are rebuilt, or restored from the hypervisor's backups. Keep all disks, and save the \
-         data with '{}'",
+         when machines are rebuilt, or restored from the hypervisor's backups. Keep all disks. Continue \
+         from the newest with '{}', or move the data to new machines with '{}'",
+        cluster.command("recover --in-place"),
         cluster.advice(Advice::RecoverFrom(survivor.node))
     ))
+}
+
+/// What to do if several nodes answer, each at an address of its own, and none of them has a leader.
+pub(crate) fn separated(cluster: &dyn Cluster, nodes: &[NodeStatus]) -> Option<String> {
+    let answering = Vec::from_iter(nodes.iter().filter(|it| it.raft.is_some()));
+    let addresses =
+        BTreeSet::from_iter(answering.iter().map(|it| cluster.http(it.node).ip().to_string()));
+    let is_separated = 2 * addresses.len() > nodes.len().max(2)
+        && answering.iter().all(|it| it.health.name == "isolated");
+    is_separated.then(|| {
+        format!(
+            "The nodes do not find each other. If their addresses have changed, run '{}'. Otherwise let them \
+             reach each other on UDP port 7077",
+            cluster.command(&format!("relocate {}", Vec::from_iter(addresses).join(" ")))
+        )
+    })
 }
 
 /// Waits until all nodes are healthy, and prints their status.

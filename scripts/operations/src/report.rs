@@ -93,8 +93,10 @@ pub fn to_table(cluster: &dyn Cluster, nodes: &[NodeStatus]) -> String {
 }
 
 /// What a node has run out of lately, as lines.
-fn warnings(status: &NodeStatus) -> Option<String> {
+pub(crate) fn warnings(status: &NodeStatus) -> Option<String> {
     let texts = status.raft.as_ref()?["warnings"].as_str()?.split(" | ");
+    // `clock_warning` says it once, and knows more.
+    let texts = texts.filter(|text| !text.starts_with("the wall clocks"));
     Some(texts.map(|text| format!("warning: node {}: {text}\n", status.node)).collect())
 }
 
@@ -103,16 +105,19 @@ const DATE_ERROR_MAX_S: u64 = 60;
 
 /// A line about wall clocks that disagree. If most of them are wrong, the leader blames those that are right,
 /// so the cluster's date is first compared with `own_s`, this computer's in seconds since 1970.
-fn clock_warning(nodes: &[NodeStatus], own_s: u64) -> Option<String> {
+pub(crate) fn clock_warning(nodes: &[NodeStatus], own_s: u64) -> Option<String> {
     let leader = status::leader(nodes)?;
     let raft = nodes.iter().find(|status| status.node == leader)?.raft.as_ref()?;
     let date = raft["unix_seconds"].as_i64();
     let ahead_s = date.map_or(0, |date| date.saturating_sub_unsigned(own_s));
     if ahead_s.unsigned_abs() > DATE_ERROR_MAX_S {
+        let minority =
+            raft["clock_skew"].as_str().map(|it| format!(". Compared with the majority, {it}"));
         return Some(format!(
             "warning: by this computer's clock, the cluster's date is {}, so clients may refuse its \
-             certificates: check the clocks here and on the nodes' hosts\n",
-            node::clock_difference(ahead_s.saturating_mul(1_000))
+             certificates: check the clocks here and on the nodes' hosts{}\n",
+            node::clock_difference(ahead_s.saturating_mul(1_000)),
+            minority.unwrap_or_default()
         ));
     }
     Some(format!("warning: {}: set the clock of its host\n", raft["clock_skew"].as_str()?))

@@ -43,9 +43,17 @@ impl Target {
         self.open_by(Locator::connect_anew)
     }
 
+    /// Like [`Target::open_anew`], for a cluster whose nodes have moved to these URLs.
+    ///
+    /// # Errors
+    /// If the cluster does not exist, or does not answer.
+    pub fn open_at(&self, urls: &[String]) -> anyhow::Result<Box<dyn Cluster>> {
+        self.open_by(|locator| locator.connect_at(urls))
+    }
+
     fn open_by(
         &self,
-        connect: fn(&Locator) -> anyhow::Result<Remote>,
+        connect: impl Fn(&Locator) -> anyhow::Result<Remote>,
     ) -> anyhow::Result<Box<dyn Cluster>> {
         Ok(match &self.location {
             Location::Local(folder) => Box::new(launcher::open(folder)?),
@@ -68,7 +76,11 @@ impl Target {
                 "'{} {option} export TOOL DIR --node ADDRESS' prepares a node",
                 script::call("cluster")
             ),
-            "recover" => "'recover --output FILE' saves what is left of it as a backup".into(),
+            "recover" => {
+                "'recover --in-place' continues on its machines, and 'recover --output FILE' \
+                          saves what is left of it as a backup"
+                    .into()
+            }
             "shell" => "'sh NODE COMMAND' runs one command".into(),
             "stop" => "'sh NODE poweroff' shuts a node down".into(),
             _ => "for a cluster on this computer, add --name NAME".into(),

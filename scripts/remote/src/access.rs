@@ -59,7 +59,10 @@ pub fn parse_endpoint(text: &str) -> Result<String, &'static str> {
 }
 
 /// Looks up the address of an endpoint.
-pub(crate) fn resolve(url: &str) -> anyhow::Result<SocketAddr> {
+///
+/// # Errors
+/// If it is malformed, or has no IPv4 address.
+pub fn resolve(url: &str) -> anyhow::Result<SocketAddr> {
     let url = parse_endpoint(url).map_err(anyhow::Error::msg)?;
     let (_, authority) = url.split_once("://").unwrap_or_default();
     let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));

@@ -11,7 +11,7 @@ pub mod contexts;
 mod discovery;
 pub mod disk;
 mod locator;
-mod log;
+pub mod log;
 pub mod machine;
 
 pub use cluster::{Remote, folder_of};

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use api::master_key::{self, MasterKey};
 use api::{transport, trust};
 use hostkit::state_dir::StateDir;
 use hostkit::{file, script};
@@ -72,24 +73,65 @@ impl Locator {
     /// # Errors
     /// As for [`Locator::connect`].
     pub fn connect_anew(&self) -> anyhow::Result<Remote> {
-        let (mut access, context) = match self.place.clone() {
-            Place::Endpoints(endpoints) => (Access { endpoints, ..Access::default() }, None),
-            Place::Context(name) => (contexts::load(&self.state, &name)?, Some(name)),
+        self.connect_at(&[])
+    }
+
+    /// Like [`Locator::connect_anew`], but asks the nodes at these URLs, unless there are none.
+    ///
+    /// # Errors
+    /// As for [`Locator::connect`].
+    pub fn connect_at(&self, urls: &[String]) -> anyhow::Result<Remote> {
+        let mut access = self.access()?;
+        if !urls.is_empty() {
+            access.endpoints = urls.into();
+        }
+        self.connect_with(access)
+    }
+
+    /// Like [`Locator::connect_anew`], for somebody who has the master key. Unless another authority is
+    /// known, this trusts the one that the cluster had at first, which is derived from the key.
+    ///
+    /// # Errors
+    /// As for [`Locator::connect`], or if the cluster has another key.
+    pub fn connect_with_key(&self, key: &MasterKey) -> anyhow::Result<Remote> {
+        let mut access = Access { key: Some(key.to_text()), ..self.access()? };
+        access.ca.get_or_insert_with(|| trust::to_pem(&trust::first_anchors(key)));
+        let remote = self.connect_with(access)?;
+        master_key::check(&remote, key)?;
+        Ok(remote)
+    }
+
+    fn context(&self) -> Option<&str> {
+        match &self.place {
+            Place::Endpoints(_) => None,
+            Place::Context(name) => Some(name),
+        }
+    }
+
+    /// What the context, the options and the environment say.
+    fn access(&self) -> anyhow::Result<Access> {
+        let mut access = match self.place.clone() {
+            Place::Endpoints(endpoints) => Access { endpoints, ..Access::default() },
+            Place::Context(name) => contexts::load(&self.state, &name)?,
         };
         // A token in the environment may be meant for another cluster than that of a context.
         if self.token_file.is_some() || access.token.is_none() {
             access.token = given_token(self.token_file.as_deref())?;
         }
-        if self.ca_file.is_some() || access.ca.is_none() && context.is_none() {
+        if self.ca_file.is_some() || access.ca.is_none() && self.context().is_none() {
             access.ca = given_authority(self.ca_file.as_deref())?;
         }
+        Ok(access)
+    }
+
+    fn connect_with(&self, access: Access) -> anyhow::Result<Remote> {
         let mut options = self.option();
         for (option, file) in [("token-file", &self.token_file), ("ca-file", &self.ca_file)] {
             if let Some(file) = file {
                 options += &format!(" --{option} {}", script::word(file));
             }
         }
-        Remote::connect(&self.state, options, context, access)
+        Remote::connect(&self.state, options, self.context().map(Into::into), access)
     }
 }
 

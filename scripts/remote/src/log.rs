@@ -1,10 +1,12 @@
-//! `logs` for a remote node, which only has the latest lines in its memory.
+//! `logs` through HTTP. A node has the latest lines in its memory, and those of its previous run on its disk.
 
 use std::io::{Write, stdout};
 use std::time::Duration;
 
 use api::{Cluster, client};
-use hostkit::interrupt;
+use hostkit::{interrupt, text};
+
+use crate::machine;
 
 /// How often a followed log is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,4 +55,27 @@ pub(crate) fn print(cluster: &dyn Cluster, node: u16, follow: bool) -> anyhow::R
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// The answer to `GET /v1/machine/log`.
+#[derive(serde::Deserialize)]
+struct LastLog {
+    unix_seconds: u64,
+    ending: String,
+    reason: String,
+    lines: String,
+}
+
+/// Prints the end of the log of a node's previous run, and why that has ended.
+///
+/// # Errors
+/// If the node does not answer, or has no such log.
+pub fn print_previous(cluster: &dyn Cluster, node: u16) -> anyhow::Result<()> {
+    let LastLog { unix_seconds, ending, reason, lines } = machine::get(cluster, node, "log")?;
+    let when = if ending == "interrupted" { "after" } else { "at" };
+    let end = format!("The run ended {when} {}: {reason}", text::date_of_seconds(unix_seconds));
+    for line in lines.lines().chain([end.as_str()]) {
+        writeln!(stdout(), "{}", line.replace(char::is_control, " "))?;
+    }
+    Ok(())
 }

@@ -36,6 +36,8 @@ pub struct Machine {
     pub is_on_trial: bool,
     /// Whether the next start tries the other image.
     pub is_trial_next: bool,
+    /// Why the previous run has failed, if it has.
+    pub last_failure: Option<String>,
 }
 
 impl Machine {
@@ -57,6 +59,20 @@ pub(crate) fn to_mib(bytes: u64) -> u32 {
 pub fn of(cluster: &dyn Cluster, node: u16) -> anyhow::Result<Machine> {
     let reply =
         client::request(cluster, cluster.http(node), "/v1/machine", None, client::PAGE_TIMEOUT);
+    parse(reply).with_context(|| format!("node {node}"))
+}
+
+/// Gets a report below `/v1/machine/`.
+///
+/// # Errors
+/// If the node does not answer, or refuses the request.
+pub fn get<T: DeserializeOwned>(
+    cluster: &dyn Cluster,
+    node: u16,
+    route: &str,
+) -> anyhow::Result<T> {
+    let path = format!("/v1/machine/{route}");
+    let reply = client::request(cluster, cluster.http(node), &path, None, client::PAGE_TIMEOUT);
     parse(reply).with_context(|| format!("node {node}"))
 }
 
@@ -93,8 +109,10 @@ fn parse<T: DeserializeOwned>(reply: anyhow::Result<Reply>) -> anyhow::Result<T>
     let Reply { status, text } = reply?;
     match status {
         200..300 => Ok(serde_json::from_str(&text)?),
-        401 | 403 => bail!(access::NO_TOKEN),
-        404 => bail!("its image is too old for this; replace that on its host"),
+        401 => bail!(access::NO_TOKEN),
+        404 if text.starts_with("no such page") => {
+            bail!("its image is too old for this; upgrade it first")
+        }
         _ => bail!("{}", text.trim_end()),
     }
 }

@@ -9,6 +9,8 @@ pub mod cluster;
 pub mod encrypted;
 pub mod etcd;
 pub mod http;
+pub mod leftovers;
+pub mod machine;
 pub mod pcap;
 pub mod program;
 pub mod qmp;

@@ -16,7 +16,8 @@
 //! In a [`scenario`], a text file takes the place of the random faults.
 //!
 //! Some runs also have [`containers`], [`etcd`] clients, or traffic through the [`mesh`]. The ledger's
-//! consensus also has a simulator of its own, with Byzantine replicas: [`byzantine`].
+//! consensus also has a simulator of its own, with Byzantine replicas: [`byzantine`]. So have the
+//! [`disasters`] that leave a cluster without a majority, and the recovery from them.
 //!
 //! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
@@ -28,6 +29,7 @@ pub mod clients;
 pub mod clock;
 pub mod containers;
 pub mod counts;
+pub mod disasters;
 pub mod disk;
 pub mod etcd;
 pub mod http;

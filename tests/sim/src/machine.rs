@@ -237,6 +237,7 @@ impl Machine {
             fresh_bits: Vec::new,
             instruments: None,
             boot: None,
+            area: None,
             mac: [0; 6],
             outside_mtu: Settings::MTU_MAX,
             packets: self.packets.clone(),

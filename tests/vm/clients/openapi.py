@@ -4,6 +4,7 @@ Usage: openapi.py FIRST_HTTP_PORT TOKEN_FILE MODULE, for a new cluster of three 
        openapi.py --response METHOD TARGET JSON checks one successful response.
 """
 
+import hashlib
 import http.client
 import json
 import re
@@ -26,6 +27,7 @@ except (ImportError, FileNotFoundError):
 
 SPEC = yaml.safe_load((Path(__file__).parents[3] / "docs/openapi.yaml").read_text())
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
+NEW_TOKEN = "0123456789abcdef" * 4
 TIMEOUT = 30
 
 
@@ -223,6 +225,12 @@ def security(cluster, folder):
     cluster.ask("put", "/v1/host-names/b.test")
     cluster.ask("put", "/v1/client-authorities/company", pem)
     cluster.ask("put", "/v1/security/key", (folder / "keys/node-1.link").read_bytes())
+    digest = hashlib.sha256(NEW_TOKEN.encode()).hexdigest()
+    cluster.ask("post", "/v1/backups/signature", digest)
+    cluster.ask("put", "/v1/backups/latest")
+    cluster.ask("put", "/v1/security/token", digest)
+    cluster.token = NEW_TOKEN
+    cluster.ask("delete", "/v1/security/token")
     cluster.ask("put", "/v1/security/rotation")
     cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)
     authority = ssl.create_default_context(cadata=cluster.get("/v1/security/ca"))
@@ -231,6 +239,13 @@ def security(cluster, folder):
     cluster.ask("delete", "/v1/security/lock", tls=authority)
     certificates = ["/v1/certificates/own", "/v1/host-names/b.test", "/v1/client-authorities/company"]
     return ["/v1/users/shop", "/v1/secrets/db", *certificates, "/v1/security/rotation"]
+
+
+def is_on_trial(cluster, node):
+    try:
+        return cluster.get("/v1/machine/settings", node=node)["is_on_trial"]
+    except (OSError, http.client.HTTPException):
+        return False
 
 
 def machine(cluster):
@@ -243,6 +258,12 @@ def machine(cluster):
         query = f"?sha256={key}" if method == "put" else ""
         cluster.ask(method, f"/v1/machine/{path}{query}", "" if method == "post" else "x", status=409)
         cluster.unused.remove((method, f"/v1/machine/{path}"))
+    cluster.ask("post", "/v1/machine/settings/try?seconds=60", "coterie.zone=b", node=2)
+    cluster.ask("post", "/v1/shell", "reboot", node=2)
+    while not is_on_trial(cluster, 2):
+        time.sleep(0.2)
+    cluster.ask("post", "/v1/machine/settings/confirm", node=2)
+    cluster.get("/v1/machine/log", node=2)
     cluster.ask("post", "/v1/machine/disk/seize", node=3)
     cluster.ask("put", f"/v1/machine/disk?sector={middle}", bytes(512), node=3)
 
@@ -261,7 +282,7 @@ def main(port, token_file, module):
     items += security(cluster, Path(token_file).parent)
     events(cluster)
     needs_more = {"/v1/events", "/v1/ledger/consistency", "/v1/mesh/explain", "/v1/raft/replication"}
-    needs_more.add("/v1/machine/disk")
+    needs_more |= {"/v1/machine/disk", "/v1/machine/log"}
     for path, item in SPEC["paths"].items():
         if "get" in item and "{" not in path and path not in needs_more:
             cluster.get(path)

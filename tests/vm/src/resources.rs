@@ -1,12 +1,6 @@
 //! What tests use besides their own code: files of the repository, and things that are built for them.
 
-/// Something that tests use.
-pub struct Resource {
-    /// Commands that bring it up to date. Spaces separate their words.
-    pub build: &'static [&'static str],
-    /// The files that a result depends on. Outside `target/`, these are Git's patterns, such as a folder.
-    pub files: &'static [&'static str],
-}
+use runner::Resource;
 
 /// `COTERIE_TOOLS` may select the build for tests, which is not optimised.
 const BUILD_BENCH: &str = "env -u COTERIE_TOOLS scripts/bench --build";
@@ -59,6 +53,10 @@ pub const IMAGE_0_2: Resource =
     Resource { build: &["scripts/peers/release 0.2.0"], files: &["target/peers/coterie-2348381"] };
 pub const IMAGE_0_3: Resource =
     Resource { build: &["scripts/peers/release 0.3.0"], files: &["target/peers/coterie-c5d094d"] };
+pub const DISK_0_3: Resource = Resource {
+    build: &["scripts/peers/release --disk 0.3.0"],
+    files: &["target/peers/coterie-c5d094d.qcow2"],
+};
 pub const RELEASES: Resource = files(&["tests/releases", ":!*.md"]);
 /// Where the names are that the programs themselves do not print.
 pub const NAMES: Resource = files(&[
@@ -92,6 +90,8 @@ pub const NESTED_KVM: Resource = Resource {
 };
 
 pub const TUTORIAL: Resource = files(&["docs/use/tutorial.md", "docs/examples"]);
+pub const PLATFORMS: Resource = files(&["docs/operate/platforms.md"]);
+pub const TIMER: Resource = files(&["docs/examples/systemd"]);
 pub const PROMETHEUS: Resource = files(&["docs/examples/prometheus"]);
 pub const APPLICATION: Resource = files(&["docs/use/containers.md", "docs/examples"]);
 pub const LANGUAGES: Resource =
@@ -112,7 +112,7 @@ mod tests {
     use harness::program;
 
     use super::*;
-    use crate::selection;
+    use crate::SUITE;
 
     /// Tests write these, build with them, or only name them in a message or a pattern.
     const NO_INPUTS: [&str; 10] = [
@@ -138,7 +138,7 @@ mod tests {
             "src/suite",
         ]);
         let named = program::run(&mut grep).unwrap();
-        let resources = selection::all().flat_map(|test| test.resources).chain([&COMMON]);
+        let resources = SUITE.all().flat_map(|test| test.resources).chain([&COMMON]);
         let listed: Vec<_> = resources.flat_map(|resource| resource.files).collect();
         for path in named.lines().map(|line| &line[1..]) {
             let is_listed = |file: &&&str| {

@@ -1,5 +1,5 @@
-//! What a node reads from disks before it has settings: its own bootable disk, and the volumes on which
-//! platforms pass user data. `docs/internals/boot-disk.md` describes the layout.
+//! What a node reads from disks before it has settings: its own bootable disk, the volumes on which
+//! platforms pass user data, and the machine's [`area`]. `docs/internals/boot-disk.md` describes the layout.
 //!
 //! The readers of FAT and ISO 9660 only find files. Libraries for these do not tell where on the disk a file
 //! is, which an upgrade needs.
@@ -8,6 +8,7 @@
 
 extern crate alloc;
 
+pub mod area;
 mod fat;
 mod iso;
 pub mod mbr;

@@ -1,6 +1,8 @@
 //! Power off, reset, and stopping with an exit status for the host.
 
-use core::fmt::Write;
+use alloc::boxed::Box;
+use core::fmt::{Display, Write};
+use core::sync::atomic::{AtomicPtr, Ordering};
 
 use acpi::{Address, Command};
 use base::Duration;
@@ -62,6 +64,29 @@ const RESET_CONTROL: u16 = 0xcf9;
 /// The keyboard controller's command port; 0xfe pulses the processor's reset line.
 const KEYBOARD_CONTROLLER: u16 = 0x64;
 
+/// Takes the reason of a failure. The rest of the program may have been interrupted anywhere.
+pub type FailureHandler = Box<dyn Fn(&dyn Display)>;
+
+/// Null, or a handler that is never freed.
+static ON_FAILURE: AtomicPtr<FailureHandler> = AtomicPtr::new(core::ptr::null_mut());
+
+/// Has `handler` called once, before a panic, an exception or a hang ends the machine.
+///
+/// # Safety
+/// Only the processor that calls this may be running, because the handler need not be `Send`.
+pub unsafe fn on_failure(handler: FailureHandler) {
+    ON_FAILURE.store(Box::into_raw(Box::new(handler)), Ordering::SeqCst);
+}
+
+/// Calls the handler of [`on_failure`], unless it has been called before.
+pub(crate) fn report_failure(reason: &dyn Display) {
+    let handler = ON_FAILURE.swap(core::ptr::null_mut(), Ordering::SeqCst);
+    // SAFETY: the pointer is null or from a box that is never freed, and this is the handler's processor.
+    if let Some(handler) = unsafe { handler.as_ref() } {
+        handler(reason);
+    }
+}
+
 /// Stops the machine. Only data on the disk survives.
 pub fn exit(exit: Exit) -> ! {
     watchdog::stop();
@@ -108,6 +133,7 @@ fn linger(may_halt: bool) {
 #[unsafe(no_mangle)]
 fn coterie_panicked(panic: &core::panic::PanicInfo<'_>) {
     watchdog::stop();
+    report_failure(panic);
     if boot::has_loader() {
         let _ = writeln!(Screen, "coterie: {panic}");
         // SAFETY: the write ends QEMU as the kernel would or, where the device is absent, does nothing.

@@ -39,6 +39,7 @@ pub(crate) fn handle_interrupt() -> bool {
         // Errors are ignored: there is nobody to report them to.
         let _ =
             writeln!(Serial::new(), "\ncoterie: the image was not confirmed in time: going back");
+        power::report_failure(&"the image on trial was not confirmed in time");
         power::reset();
     }
     deadline != NEVER_ARMED

@@ -154,4 +154,4 @@ pub use notes::NOTES_MAX_BYTES;
 pub use output::{Output, Record, Recovered, Status};
 pub use snapshot::{SNAPSHOT_BLOCK_BYTES, SnapshotMeta, StoredSnapshot};
 pub use store::Store;
-pub use table::{Kind, Partition, Table};
+pub use table::{Kind, Partition, Table, room_before_services};

@@ -103,6 +103,13 @@ impl Store {
         }
     }
 
+    /// Raises the number of this start, from the next write on.
+    pub fn skip_to_start(&mut self, epoch: u64) {
+        if let State::Ready(ready) = &mut self.state {
+            ready.writer.skip_to_start(epoch);
+        }
+    }
+
     /// Whether the latest notes are durable.
     pub fn are_notes_durable(&self) -> bool {
         matches!(&self.state, State::Ready(ready) if ready.writer.are_notes_durable())

@@ -39,7 +39,7 @@ impl Kind {
     pub const SIGNED: Kind = Kind(2);
     /// The entries of the ledger: a store of the same type. Further partitions of this kind extend the first.
     pub const ENTRIES: Kind = Kind(3);
-    /// The images of containers.
+    /// The images of containers. Further partitions of this kind extend the first.
     pub const IMAGES: Kind = Kind(4);
 }
 
@@ -59,6 +59,16 @@ impl Partition {
     pub fn end(&self) -> u64 {
         self.first + self.sectors
     }
+}
+
+/// The first of so many free sectors, just before the first partition of a service. A new log leaves room
+/// there, and the place stays the same when the disk grows. `None` if the room is not free.
+pub fn room_before_services(partitions: &[Partition], sectors: u64) -> Option<u64> {
+    let end = partitions.iter().filter(|it| it.kind != Kind::LOG).map(|it| it.first).min()?;
+    let first =
+        end.checked_sub(sectors)? / crate::layout::UNIT_SECTORS * crate::layout::UNIT_SECTORS;
+    let is_clear = |it: &Partition| it.end() <= first || it.first >= end;
+    (first >= Table::FRONT_SECTORS && partitions.iter().all(is_clear)).then_some(first)
 }
 
 /// A partition table. Space without a partition is free.
@@ -102,7 +112,12 @@ impl Table {
         tables.max_by_key(|table| table.sequence)
     }
 
-    /// The partition of this kind.
+    /// How many more partitions the table can list.
+    pub fn vacancies(&self) -> usize {
+        PARTITIONS_MAX.saturating_sub(self.partitions.len())
+    }
+
+    /// The first partition of this kind.
     pub fn partition(&self, kind: Kind) -> Option<Partition> {
         self.partitions.iter().find(|partition| partition.kind == kind).copied()
     }
@@ -199,6 +214,20 @@ mod tests {
             assert_eq!(sector.len(), SECTOR_BYTES);
             assert_eq!(Table::decode(&sector), Ok(table));
         }
+    }
+
+    #[test]
+    fn the_room_before_the_services_is_only_used_if_no_log_reaches_into_it() {
+        let room = |log: (u64, u64)| {
+            let log = Partition { kind: Kind::LOG, first: log.0, sectors: log.1 };
+            let images = Partition { kind: Kind::IMAGES, first: 1_003, sectors: 100 };
+            room_before_services(&[log, images], 48)
+        };
+        assert_eq!(
+            [(0, 952), (2_000, 900), (0, 953), (0, 1_003)].map(room),
+            [Some(952), Some(952), None, None]
+        );
+        assert_eq!(room_before_services(&table(1).partitions, 48), None);
     }
 
     #[test]

@@ -52,7 +52,8 @@ pub(crate) struct ChainCheck {
     /// The certificates of the trusted authorities, in lists that many connections share.
     anchors: Vec<Arc<[Certificate]>>,
     pub(crate) purpose: Purpose,
-    unix_seconds: u64,
+    /// `None` if any date will do.
+    unix_seconds: Option<u64>,
     /// Whether each signature so far is valid. Invariant: at most [`SIGNATURES_MAX`].
     verified: Vec<bool>,
 }
@@ -78,7 +79,12 @@ impl ChainCheck {
         purpose: Purpose,
         unix_seconds: u64,
     ) -> ChainCheck {
-        ChainCheck { anchors, purpose, unix_seconds, verified: Vec::new() }
+        ChainCheck { anchors, purpose, unix_seconds: Some(unix_seconds), verified: Vec::new() }
+    }
+
+    /// This check at the date from which the first certificate of the chain is valid.
+    pub(crate) fn at_any_date(self) -> ChainCheck {
+        ChainCheck { unix_seconds: None, ..self }
     }
 
     /// Checks everything but the signatures, which takes little time.
@@ -116,6 +122,7 @@ impl ChainCheck {
         chain: &[Certificate],
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> Result<Voucher, webpki::Error> {
+        let unix_seconds = self.unix_seconds.or_else(|| Some(*chain.first()?.validity()?.start()));
         let name = chain.first().and_then(Certificate::common_name);
         let name = name.filter(|it| it.len() <= NAME_MAX_BYTES).map(String::from);
         let chain = Vec::from_iter(chain.iter().take(1 + INTERMEDIATES_MAX).map(Certificate::der));
@@ -127,7 +134,7 @@ impl ChainCheck {
             .iter()
             .filter_map(|der| Some((der, webpki::anchor_from_trusted_cert(der).ok()?)))
             .unzip();
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(self.unix_seconds));
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(unix_seconds.unwrap_or(0)));
         let usage = match self.purpose {
             Purpose::Server => KeyUsage::server_auth(),
             Purpose::Client => KeyUsage::client_auth(),

@@ -163,7 +163,15 @@ impl Client {
         unix_seconds: u64,
         random: Random,
     ) -> Result<Session, Error> {
-        self.connect_with(provider(), server, unix_seconds, random)
+        self.connect_with(provider(), server, Some(unix_seconds), random)
+    }
+
+    /// Like [`Client::connect`], but accepts a certificate that has expired or is not valid yet.
+    ///
+    /// # Errors
+    /// If the host name is invalid.
+    pub fn connect_at_any_date(&self, server: Expected, random: Random) -> Result<Session, Error> {
+        self.connect_with(provider(), server, None, random)
     }
 
     /// Like [`Client::connect`], but offers only the algorithms of `provider`.
@@ -171,13 +179,17 @@ impl Client {
         &self,
         provider: CryptoProvider,
         server: Expected,
-        unix_seconds: u64,
+        unix_seconds: Option<u64>,
         mut random: Random,
     ) -> Result<Session, Error> {
         let name = ServerName::try_from(server.host)
             .map_err(|_| Error(rustls::Error::UnsupportedNameType))?;
-        let check =
-            ChainCheck::new([self.anchors[..].into()].into(), Purpose::Server, unix_seconds);
+        let check = ChainCheck::new(
+            [self.anchors[..].into()].into(),
+            Purpose::Server,
+            unix_seconds.unwrap_or(0),
+        );
+        let check = if unix_seconds.is_some() { check } else { check.at_any_date() };
         let trust = Trust { check: check.clone(), uri: server.uri };
         let builder = ClientConfig::builder_with_details(provider.into(), Arc::new(Environment))
             .with_safe_default_protocol_versions()

@@ -74,7 +74,8 @@ fn pair(suite: CipherSuite) -> [Session; 2] {
     let mut provider = provider::provider();
     provider.cipher_suites.retain(|it| it.suite() == suite);
     let expected = Expected { host: "a".into(), uri: None };
-    let client = client(&authority).connect_with(provider, expected, NOW, Random::predictable(1));
+    let client =
+        client(&authority).connect_with(provider, expected, Some(NOW), Random::predictable(1));
     shake_hands(client.unwrap(), &server).unwrap()
 }
 

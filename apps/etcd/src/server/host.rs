@@ -22,8 +22,8 @@ pub struct Facts {
     pub token: Option<Digest>,
     /// Whether every client needs a user, even if `default` has no password.
     pub needs_user: bool,
-    /// Whether the users are known to be out of date.
-    pub is_owner_only: bool,
+    /// While the users are known to be out of date: the only login that is served.
+    pub sole_login: Option<acl::Login>,
 }
 
 /// A member of the cluster.

@@ -51,7 +51,7 @@ impl LastLogin {
         if let Some(CheckedToken { token: known, caller, valid_until }) = &self.0
             && known.iter().eq(token)
             && caller.grant.revision == policy.revision()
-            && !facts.is_owner_only
+            && facts.sole_login.is_none()
             && now < *valid_until
         {
             return Ok(caller.clone());
@@ -63,7 +63,7 @@ impl LastLogin {
                 .ok_or(Error::NoUser),
             _ => login_of(token, policy, facts.token).ok_or(Error::InvalidToken),
         };
-        Error::NoLeader.unless(!facts.is_owner_only || login == Ok(Login::OWNER))?;
+        Error::NoLeader.unless(facts.sole_login.is_none_or(|sole| login == Ok(sole)))?;
         let caller = policy.caller(login?).ok_or(Error::NoUser)?;
         host.note_login(peer, caller.grant.login);
         self.0 = Some(CheckedToken {

@@ -99,7 +99,7 @@ impl Node {
             term: 0,
             token: None,
             needs_user: false,
-            is_owner_only: false,
+            sole_login: None,
         };
         let mut node = Node {
             kv: Fixture::new(Config { id, epoch: 1 }, 0, now),

@@ -119,10 +119,10 @@ fn a_locked_cluster_needs_tls_and_a_user() {
     node.check(MemberList, json!({}), "connect with TLS");
     node.connect(true);
     node.put("k", "");
-    node.host.facts.is_owner_only = true;
+    node.host.facts.sole_login = Some(acl::Login::OWNER);
     node.check(Range, json!({"key": "k", "serializable": true}), "no leader");
     node.field = None;
-    node.host.facts.is_owner_only = false;
+    node.host.facts.sole_login = None;
     node.check(Status, json!({}), "user name is empty");
 }
 

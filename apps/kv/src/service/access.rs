@@ -39,8 +39,8 @@ const UNKNOWN_POLICY: Reply =
 pub(super) struct Admission {
     /// The hash of the cluster's token.
     token: Option<Digest>,
-    /// Whether the policy is out of date, so that only the owner of the token is served.
-    is_owner_only: bool,
+    /// While the policy is out of date: the only login that is served.
+    sole_login: Option<Login>,
     /// The refused commands that the caller has not taken. Invariant: at most [`acl::REFUSALS_MAX`].
     refusals: Vec<Refusal>,
 }
@@ -63,9 +63,9 @@ impl KvService {
         self
     }
 
-    /// Sets whether the policy is known to be out of date. Then only the owner of the token is served.
-    pub fn set_owner_only(&mut self, is_owner_only: bool) {
-        self.admission.is_owner_only = is_owner_only;
+    /// Sets the only login that is served, while the policy is known to be out of date.
+    pub fn set_sole_login(&mut self, login: Option<Login>) {
+        self.admission.sole_login = login;
     }
 
     /// Records that a connection has established TLS, before its first command. A certificate logs it in.
@@ -122,7 +122,7 @@ impl KvService {
     #[inline]
     pub(super) fn is_open_to_all(&self) -> bool {
         let policy = self.machine.policy();
-        policy.revision() == 0 && !policy.is_locked() && !self.admission.is_owner_only
+        policy.revision() == 0 && !policy.is_locked() && self.admission.sole_login.is_none()
     }
 
     /// The error for a command of a connection, unless the command is allowed. `command` is `None` if its
@@ -148,7 +148,7 @@ impl KvService {
             {
                 return None;
             }
-            _ if self.admission.is_owner_only && client.login != Login::OWNER => {
+            _ if self.admission.sole_login.is_some_and(|sole| sole != client.login) => {
                 return Some(UNKNOWN_POLICY);
             }
             None => Denied::Credential,
@@ -188,7 +188,7 @@ impl KvService {
         match login {
             Some(login) => self.client(id).login = login,
             None if given.user.is_none() && is_open => return Err(NO_PASSWORD_SET),
-            None if self.admission.is_owner_only => return Err(UNKNOWN_POLICY),
+            None if self.admission.sole_login.is_some() => return Err(UNKNOWN_POLICY),
             None => {
                 self.note_refusal(id, name, Denied::Credential);
                 return Err(WRONG_PASSWORD);

@@ -104,7 +104,7 @@ impl Registry {
     }
 
     /// The secret by which other regions recognise this one. There is none without other regions.
-    pub(crate) fn token(&self) -> Option<Token> {
+    pub fn token(&self) -> Option<Token> {
         self.token
     }
 

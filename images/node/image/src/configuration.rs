@@ -1,13 +1,14 @@
 //! Puts together the settings and the keys of the node from what the platform passes.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bootdisk::UserData;
-use node::{Identity, LinkKey, Settings, SettingsError};
+use node::{Identity, LinkKey, MachineArea, Settings, SettingsError};
 use platform::power::Exit;
 use platform::{boot, firmware};
 
-use crate::refuse;
+use crate::{note, refuse};
 
 /// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
 /// such files pass them as the initial RAM disk.
@@ -15,10 +16,10 @@ const KEYS_FILE: &str = "opt/coterie/keys";
 /// The firmware configuration file with the key of the node's links.
 const LINK_KEY_FILE: &str = "opt/coterie/link-key";
 
-/// The settings: the command line wins over user data. `None` if the machine has booted from a disk, and has
-/// none at all. Stops the machine if they are wrong.
+/// The sources of the settings, of which the last wins: the user data, and then the command line. `None` if
+/// the machine has booted from a disk, and has no settings at all.
 #[optimize(size)]
-pub fn settings(user_data: &[UserData]) -> Option<Settings> {
+pub fn layers(user_data: &[UserData]) -> Option<Vec<String>> {
     let line =
         boot::command_line().unwrap_or_else(|| refuse(Exit::Settings, &SettingsError::Unreadable));
     let mut layers: Vec<&str> = user_data.iter().map(|it| it.settings.as_str()).collect();
@@ -29,7 +30,32 @@ pub fn settings(user_data: &[UserData]) -> Option<Settings> {
         return None;
     }
     layers.push(line);
-    Some(Settings::parse_layers(&layers).unwrap_or_else(|error| refuse(Exit::Settings, &error)))
+    Some(layers.into_iter().map(String::from).collect())
+}
+
+/// The settings in these layers. Stops the machine if they are wrong.
+#[optimize(size)]
+pub fn settings(layers: &[String]) -> Settings {
+    let layers = Vec::from_iter(layers.iter().map(String::as_str));
+    Settings::parse_layers(&layers).unwrap_or_else(|error| refuse(Exit::Settings, &error))
+}
+
+/// Applies the settings that an operator has changed. They may no longer suit the hypervisor's, and a node
+/// that refused to start could never be told others.
+#[optimize(size)]
+pub fn apply_overrides(settings: &mut Settings, area: &mut MachineArea) {
+    let words = area.trial.as_ref().map_or(&area.overrides.confirmed, |trial| &trial.words);
+    if words.is_empty() {
+        return;
+    }
+    match Settings::with_overrides(&area.given, words) {
+        Ok(changed) => *settings = changed,
+        Err(error) => {
+            note(&format_args!("the changed settings are ignored: {error}"));
+            area.trial = None;
+            area.overrides.confirmed.clear();
+        }
+    }
 }
 
 /// The node's keys, if it has and uses some.

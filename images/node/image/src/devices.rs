@@ -18,6 +18,7 @@ use virtio::{InitError, VirtioBlk, VirtioNet, rng};
 use crate::device_error::DeviceError;
 use crate::disks::Controller;
 use crate::note;
+use crate::recorder::RecordedDisk;
 
 /// On the cluster's own network, NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends
 /// with the node ID.
@@ -40,7 +41,7 @@ pub struct Devices<T: Transport> {
     /// The NIC on the clients' network, if there is one.
     pub outside: Option<VirtioNet<T>>,
     /// The disk.
-    pub disk: VirtioBlk<T>,
+    pub disk: RecordedDisk<T>,
     /// The sector of the disk that the node knows as 0.
     pub first_sector: u64,
     /// The requests of the hypervisor to shut down.

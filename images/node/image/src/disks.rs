@@ -1,10 +1,12 @@
 //! Looks at all disks of the machine before the node runs: finds user data, and chooses the node's own.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use block::{BlockDevice, BlockError, BlockRequest, Operation, SECTOR_BYTES};
+use bootdisk::area::{self, LastLog, LogTail, Overrides};
 use bootdisk::{Layout, Medium, Record, UserData};
-use node::{BootDisk, ImageSlot, Settings};
+use node::{BootDisk, Hardware, ImageSlot, MachineArea, Settings};
 use platform::power::Exit;
 use pool::{Pool, Region};
 use store::{Claim, Partition, Table};
@@ -234,7 +236,7 @@ impl<T: Transport> Survey<T> {
         let Candidate { layout, front, .. } = chosen;
         let data = layout.as_ref().map_or(0..driver.capacity_sectors(), |it| it.data.clone());
         let (first, sectors) = (data.start, data.end - data.start);
-        Ok(Disk { driver, first, sectors, front, layout, is_empty: claim == Claim::Empty })
+        Ok(Disk { driver, first, sectors, front, layout, claim })
     }
 }
 
@@ -249,10 +251,52 @@ pub struct Disk<T: Transport> {
     /// The first sectors of the data.
     pub front: Vec<u8>,
     layout: Option<Layout>,
-    is_empty: bool,
+    claim: Claim,
 }
 
 impl<T: Transport> Disk<T> {
+    /// Reads the machine's area, and takes a trial of settings off the disk. Also returns the log of this
+    /// run, which is still empty. `None` if the disk has no area, or is not the node's to write.
+    #[optimize(size)]
+    pub fn open_area(
+        &mut self,
+        settings: &Settings,
+        given: Vec<String>,
+        has_identity: bool,
+        blocks: &Pool,
+    ) -> Option<(MachineArea, LogTail)> {
+        let partitions = match self.claim {
+            Claim::Own => Table::find(&self.front)?.partitions,
+            Claim::Empty if settings.may_format => {
+                Hardware::partitions(&self.front, self.sectors, has_identity)
+            }
+            _ => return None,
+        };
+        let first_sector = store::room_before_services(&partitions, area::BYTES as u64 / SECTOR)?;
+        let (start, mut disk) =
+            (self.first + first_sector, Blocking::new(&mut self.driver, blocks));
+        let mut bytes = disk.read(start * SECTOR, area::BYTES)?;
+        let is_used = area::SETTINGS.read(&bytes).sequence + area::LOG.read(&bytes).sequence > 0;
+        // An image that is copied onto a disk leaves the rest of that as it was.
+        if self.claim == Claim::Empty && is_used {
+            bytes.fill(0);
+            disk.write(start, &bytes);
+        }
+        let mut overrides = Overrides::read(&bytes);
+        let trial = overrides.trial.take();
+        if trial.is_some() {
+            overrides = overrides.followed_by(&overrides.confirmed, None);
+            disk.write(start + overrides.sector(), &overrides.encode());
+        }
+        let check =
+            |given: &[String], words: &str| Settings::with_overrides(given, words).map(drop);
+        let last_log = LastLog::read(&bytes);
+        Some((
+            MachineArea { first_sector, overrides, trial, given, check, last_log },
+            LogTail::after(&bytes),
+        ))
+    }
+
     /// Makes a bootable disk ready, whose services have these partitions. Returns its images, if the machine
     /// has booted from one of them.
     #[optimize(size)]
@@ -266,7 +310,7 @@ impl<T: Transport> Disk<T> {
         let (layout, mut disk) = (self.layout.take()?, Blocking::new(&mut self.driver, blocks));
         // An image that is copied onto a larger disk leaves the rest of that as it was.
         for sector in partitions
-            .filter(|_| self.is_empty && settings.may_format)
+            .filter(|_| self.claim == Claim::Empty && settings.may_format)
             .map(|it| self.first + it.first)
         {
             match Claim::of(&disk.front(sector), u64::MAX, settings.cluster, settings.id) {

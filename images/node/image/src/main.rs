@@ -13,6 +13,7 @@ mod disks;
 mod features;
 mod moment;
 mod overseer;
+mod recorder;
 mod run;
 mod terminal;
 
@@ -21,6 +22,7 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
+use bootdisk::area::Ending;
 use node::{Hardware, Instruments, Node, Random, Settings, Stop};
 use platform::buttons::Buttons;
 use platform::clock::{self, Clock};
@@ -38,6 +40,7 @@ use device_error::DeviceError;
 use devices::{Devices, Finder};
 use disks::{Controller, Survey};
 use moment::Moment;
+use recorder::{RecordedDisk, Recorder};
 
 const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
 
@@ -137,12 +140,13 @@ fn equip<T: Transport>(
     );
     let mut survey =
         Survey::of(disks, &blocks, &mut |bytes| platform::devices::cut(&mut arena, bytes));
-    let Some(mut settings) = configuration::settings(&survey.user_data) else {
+    let Some(layers) = configuration::layers(&survey.user_data) else {
         // They may well be on a disk that is out of sight.
         or_refuse(survey.expect_bootable(), &unsupported);
         let advice = Advice(Purpose::Disks, &unsupported);
         refuse(Exit::Settings, &format_args!("{NO_SETTINGS}{advice}"))
     };
+    let mut settings = configuration::settings(&layers);
     let link_key = configuration::link_key(&settings, &mut survey.user_data);
     let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
     // 512 packet buffers of one page each, and more for longer rings.
@@ -150,15 +154,28 @@ fn equip<T: Transport>(
     let volumes = Hardware::volume_buffers(identity.is_some());
     let volumes: Vec<_> =
         volumes.map(|it| (it.kind, pool(&mut arena, it.buffers, it.buffer_bytes))).collect();
+    let log_buffer = pool(&mut arena, 1, Recorder::BUFFER_BYTES);
+    let mut disk = survey.choose(&settings);
+    let opened = disk
+        .as_mut()
+        .ok()
+        .and_then(|it| it.open_area(&settings, layers, identity.is_some(), &blocks));
+    let (mut area, tail) = opened.unzip();
+    if let Some(area) = &mut area {
+        configuration::apply_overrides(&mut settings, area);
+    }
     let nics = devices::start_nics(nics, &settings, &packets, &mut arena);
     let (cluster, outside) = or_refuse(nics, &unsupported);
-    let mut disk = or_refuse(survey.choose(&settings), &unsupported);
+    let mut disk = or_refuse(disk, &unsupported);
     memory::give_rest_to_heap(arena);
     let bits = entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
     let mut random = Random::new(core::array::from_fn(|at| bits[at / 8].to_le_bytes()[at % 8]));
     let seed = random.number() as u64;
     settings.mtu = settings.mtu.min(cluster.mtu());
     settings.wall_ms = settings.wall_ms.max(clock::unix_seconds().unwrap_or(0) * 1_000);
+    let recorder = area.as_ref().zip(tail).map(|(area, tail)| {
+        Recorder::new(tail, disk.first + area.first_sector, log_buffer, settings.wall_ms)
+    });
     let hardware = Hardware {
         identity,
         packets,
@@ -167,6 +184,7 @@ fn equip<T: Transport>(
         volumes: Vec::new(),
         disk_sectors: disk.sectors,
         boot: None,
+        area,
         mac: cluster.mac().0,
         outside_mtu: outside.iter().map(|nic| nic.mtu()).fold(Settings::MTU_MAX, u16::min),
         has_continuous_clock: Clock::new().is_continuous(),
@@ -181,12 +199,8 @@ fn equip<T: Transport>(
     // New formats would keep the node from going back to the other image.
     settings.holds_formats |= hardware.boot.as_ref().is_some_and(|it| it.record.newest.is_some());
     let buttons = Buttons::enable(interrupts);
-    (
-        settings,
-        hardware,
-        Devices { cluster, outside, disk: disk.driver, first_sector: disk.first, buttons },
-        seed,
-    )
+    let (first_sector, disk) = (disk.first, RecordedDisk::new(disk.driver, recorder));
+    (settings, hardware, Devices { cluster, outside, disk, first_sector, buttons }, seed)
 }
 
 /// The processor's random numbers if it has some, and its clock.
@@ -198,13 +212,15 @@ fn fresh_bits() -> Vec<u8> {
 
 /// Creates a node with these devices, and runs it until it stops.
 #[optimize(size)]
-fn start<T: Transport>(
+fn start<T: Transport + 'static>(
     found: Found<T>,
     arena: Option<Region>,
     interrupts: &Interrupts,
     loaded: Option<bootdisk::Start>,
 ) -> ! {
     let (settings, hardware, mut devices, seed) = equip(found, arena, interrupts, loaded);
+    // SAFETY: the node starts no other processor.
+    unsafe { power::on_failure(devices.disk.failure_handler()) };
     let (raft, clock) = (settings.consensus(), Clock::new());
     let moment = Moment::new(clock, raft.lease_reads);
     let node = Node::new(settings, raft, hardware, seed, clock.now());
@@ -214,9 +230,14 @@ fn start<T: Transport>(
         Ok(node) => run::run(node, &mut devices, clock, moment, loaded),
         Err(stop) => stop,
     };
-    if let Stop::Disk(reason) | Stop::Device(reason) | Stop::Settings(reason) = &stop {
-        note(reason);
-    }
+    devices.disk.finish(match &stop {
+        Stop::PowerOff => Ending::Stopped(&"the node was powered off"),
+        Stop::Restart => Ending::Stopped(&"the node was restarted"),
+        Stop::Disk(reason) | Stop::Device(reason) | Stop::Settings(reason) => {
+            note(reason);
+            Ending::Failed(reason)
+        }
+    });
     // This resets them, which tells the switch at once. It comes second, because a device may take its time.
     drop(devices);
     match stop {

@@ -6,7 +6,7 @@ use core::mem::ManuallyDrop;
 
 use base::limits::{CLUSTER_NODES_MAX, CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
 use base::{Duration, Instant};
-use block::{BlockDevice, BlockRequest};
+use block::BlockRequest;
 use node::{MachineReport, Nic, NicReport, Node, Output, Stop};
 use platform::buttons::Button;
 use platform::clock::{self, Clock};
@@ -89,7 +89,9 @@ pub fn run<T: Transport>(
         }
         tell_room(&mut node, devices, &waiting);
         let is_late = || clock.now().since(began) > ITERATION_MAX;
-        if let Some(stop) = take_output(&mut node, &mut waiting, &mut terminal, is_late, now) {
+        let stop = take_output(&mut node, &mut waiting, &mut terminal, is_late, now);
+        devices.disk.follow(&node);
+        if let Some(stop) = stop {
             terminal.finish();
             return stop;
         }
@@ -111,6 +113,7 @@ pub fn run<T: Transport>(
                 );
             }
             overseer.look(&node, &idle, now);
+            devices.disk.record(now);
             tell_of_machine(&mut node);
             tell_of_nics(&mut node, devices, now);
             if turns > BUSY_ITERATIONS {
@@ -275,7 +278,7 @@ fn give_output<T: Transport>(
     devices: &mut Devices<T>,
     waiting: &mut Waiting,
 ) -> usize {
-    devices.disk.submit_burst(&mut waiting.disk);
+    devices.disk.driver().submit_burst(&mut waiting.disk);
     let mut sent =
         send(&mut devices.cluster, &mut waiting.cluster, node.is_congested(Nic::Cluster));
     if let Some(outside) = &mut devices.outside {
@@ -299,14 +302,14 @@ fn send<T: Transport>(
 /// Whether a device has input. This reads no device registers, and does not enable interrupts.
 fn has_input<T: Transport>(devices: &Devices<T>) -> bool {
     let outside = devices.outside.as_ref().is_some_and(VirtioNet::has_input);
-    devices.cluster.has_input() || outside || devices.disk.has_completions()
+    devices.cluster.has_input() || outside || devices.disk.driver().has_completions()
 }
 
 /// Enables interrupts, then checks once more: returns whether there is input.
 fn arm<T: Transport>(devices: &mut Devices<T>) -> bool {
     let cluster = devices.cluster.arm_interrupts();
     let outside = devices.outside.as_mut().is_some_and(VirtioNet::arm_interrupts);
-    let disk = devices.disk.arm_interrupts();
+    let disk = devices.disk.driver().arm_interrupts();
     cluster || outside || disk
 }
 
@@ -315,7 +318,7 @@ fn disarm<T: Transport>(devices: &mut Devices<T>) {
     if let Some(outside) = &mut devices.outside {
         outside.disarm_interrupts();
     }
-    devices.disk.disarm_interrupts();
+    devices.disk.driver().disarm_interrupts();
 }
 
 /// Whether a NIC has signalled a change by its configuration interrupt.
@@ -329,10 +332,10 @@ fn check<T: Transport>(devices: &mut Devices<T>) -> Option<Stop> {
     if let Some(outside) = &mut devices.outside {
         outside.check_link();
     }
-    devices.disk.check_device();
+    devices.disk.driver().check_device();
     let outside = devices.outside.as_ref().and_then(VirtioNet::fault);
     let nic = devices.cluster.fault().or(outside);
     let nic = nic.map(|fault| Stop::Device(alloc::format!("a NIC failed: {fault}")));
-    let disk = devices.disk.fault();
+    let disk = devices.disk.driver().fault();
     disk.map(|fault| Stop::Device(alloc::format!("the disk failed: {fault}"))).or(nic)
 }

@@ -209,6 +209,13 @@ impl Clients {
         self.encryption.origin_unix_ms = origin_unix_ms;
     }
 
+    /// Sets how far the clocks of the members are from the cluster's date.
+    pub(crate) fn set_clock_spread(&mut self, spread: security::Spread) {
+        if let Some(issuer) = &mut self.encryption.issuer {
+            issuer.set_spread(spread);
+        }
+    }
+
     /// Adds entropy to the random numbers of TLS.
     pub(crate) fn reseed(&mut self, bits: &[u8]) {
         if let Some(issuer) = &mut self.encryption.issuer {

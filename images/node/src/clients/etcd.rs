@@ -251,7 +251,7 @@ impl Host for EtcdHost<'_> {
             term: self.raft.term().0,
             token: self.gate.access.token,
             needs_user: self.gate.access.is_closed,
-            is_owner_only: self.gate.is_owner_only,
+            sole_login: self.gate.sole_login,
         }
     }
 

@@ -67,6 +67,8 @@ impl Clients {
                 connection.note_user(*id, kv, &mut all, now);
             }
         }
+        // The owner's commands change to TLS by themselves.
+        all.entries.retain(|it| !policy.is_of_token(it.client.login));
         let recent =
             Vec::from_iter(all.entries.iter().filter(|it| now.since(it.seen_at) < REMEMBERED));
         Listing::of(recent)

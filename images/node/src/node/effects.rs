@@ -56,6 +56,9 @@ impl Node {
                 self.seize_disk(service, ticket, now)
             }
             Effect::Machine(MachineEffect::EndTrial) => self.is_confirmed = true,
+            Effect::Machine(MachineEffect::Restart) => {
+                self.begin_to_leave(service::Stop::Restart, None, now)
+            }
             Effect::Memory(effect) => self.lend_memory(service, effect, now),
             Effect::Network(effect) => self.use_network(service, effect, now),
             Effect::Secrets(SecretsEffect::ReplaceKey(id, key)) => self.replace_key(id, *key, now),

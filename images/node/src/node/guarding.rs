@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use acl::Refusal;
+use acl::{Login, Refusal};
 use base::{Duration, Instant, LogIndex};
 use crypto::{LinkKey, SealingKey};
 use security::State;
@@ -53,9 +53,12 @@ impl Node {
             self.clients.hold(false);
             self.has_moved = true;
         }
-        self.clients.gate_mut().is_owner_only = self.guard.is_behind;
+        // An outdated policy may take a retired token for the owner's, and no client has the system's login.
+        let trusted = if self.replica.is_token_retired() { Login::SYSTEM } else { Login::OWNER };
+        let sole_login = self.guard.is_behind.then_some(trusted);
+        self.clients.gate_mut().sole_login = sole_login;
         if let Some(kv) = self.state.store_mut() {
-            kv.set_owner_only(self.guard.is_behind);
+            kv.set_sole_login(sole_login);
         }
     }
 
@@ -76,7 +79,9 @@ impl Node {
             || (state.authorities, &state.certificates, &state.additions)
                 != (before.authorities, &before.certificates, &before.additions);
         if let Some(index) = index.filter(|_| is_enforced) {
-            self.replica.set_milestone(index, now);
+            let token = self.about.settings.access.token;
+            let is_token_retired = token.is_some_and(|it| state.policy.tokens().is_retired(it));
+            self.replica.set_milestone(index, is_token_retired, now);
         }
         self.clients.set_security(&state);
         self.clients.set_policy(state.policy.clone());

@@ -60,7 +60,8 @@ impl Node {
         self.begin_to_leave(stop, None, now);
     }
 
-    fn begin_to_leave(&mut self, stop: Stop, quiet_at: Option<Instant>, now: Instant) {
+    /// Starts to shut down, unless the node does so already. It stops no earlier than `quiet_at`.
+    pub(super) fn begin_to_leave(&mut self, stop: Stop, quiet_at: Option<Instant>, now: Instant) {
         if self.leaving.is_some() {
             return;
         }

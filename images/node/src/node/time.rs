@@ -201,7 +201,19 @@ impl Node {
         }
     }
 
+    /// Lets the certificates allow for the clocks that disagree with the majority.
+    fn follow_skews(&mut self) {
+        let seconds =
+            || self.timekeeper.skews().iter().map(|skew| skew.ahead_ms / 1_000).chain([0]);
+        let [behind, ahead] =
+            [seconds().min(), seconds().max()].map(|it| it.unwrap_or(0).unsigned_abs());
+        self.clients.set_clock_spread(security::Spread { behind, ahead });
+    }
+
     fn take_from_timekeeper(&mut self, output: ClockOutput, now: Instant) {
+        if matches!(output, ClockOutput::Disagrees(_) | ClockOutput::Agrees(_)) {
+            self.follow_skews();
+        }
         let mut note = |level, text: core::fmt::Arguments<'_>| {
             log::log!(logger: self.log.at(now), target: "clock", level, "{text}");
         };
@@ -212,7 +224,8 @@ impl Node {
             ClockOutput::Disagrees(Skew { node, ahead_ms }) => note(
                 Level::Warn,
                 format_args!(
-                    "the wall clock of node {node} is {}: set the clock of its host",
+                    "the wall clock of node {node} is {}, compared with the majority: either that clock or \
+                     the others are wrong; 'coterie doctor' tells which",
                     clock_difference(ahead_ms)
                 ),
             ),

@@ -20,6 +20,9 @@ const DISK: &str = "the log on this node's disk is nearly full, so writes may be
 const EVICTED: &str = "clients were disconnected because the memory for their commands and replies ran out: \
                        they should read replies as they arrive, or the node needs more memory";
 
+const CLOCKS: &str = "the wall clocks of the nodes disagree, and the cluster's date follows the majority: \
+                      'coterie doctor' tells which are wrong";
+
 /// The warning that requests of one kind time out.
 struct Timeout {
     work: Work,
@@ -70,6 +73,7 @@ impl Node {
         };
         set("kv", "store", STORE, is_store_full);
         set("disk", "log", DISK, self.replica.is_log_nearly_full());
+        set("clock", "clocks", CLOCKS, !self.timekeeper.skews().is_empty());
         for Timeout { work, resource, text } in TIMEOUTS {
             let failed_at = coordinator.patience().failed(work);
             set("clients", resource, text, failed_at.is_some_and(|at| now < at + FAILING_FOR));

@@ -29,7 +29,8 @@ pub(crate) fn report(report: Report, caller: &Caller, view: &View<'_>) -> Respon
     Response::Report(match report {
         Report::Status => {
             let status = views::status(raft, members, links, view);
-            Record(status.with("clock_skew", clocks::describe(view.skews)))
+            let status = status.with("clock_skew", clocks::describe(view.skews));
+            Record(status.with("start", view.store.status().epoch))
         }
         Report::Nodes => Listing(views::nodes(raft, links, view.routes, view.now)),
         Report::Elections => Listing(views::elections(raft)),

@@ -210,6 +210,8 @@ struct Found {
     cluster: Option<ClusterId>,
     peers: Option<Nodes>,
     join: Option<Nodes>,
+    /// Addresses that replace those in `peers` or `join`, or add to them.
+    hosts: Vec<(NodeId, Host)>,
     /// The value of `coterie.network`, which is `Some(None)` for DHCP.
     attachment: Option<Option<Attachment>>,
     labels: service::Labels,
@@ -227,6 +229,12 @@ impl Found {
                 let is_valid =
                     |nodes: &Nodes| nodes.len() == 1 || nodes.iter().all(|it| it.host.is_some());
                 self.join = Some(parse_nodes(value).filter(is_valid).ok_or(MEMBERS)?)
+            }
+            "coterie.hosts" => {
+                let hosts = parse_nodes(value).and_then(|nodes| {
+                    nodes.into_iter().map(|it| Some((it.id, it.host?))).collect()
+                });
+                self.hosts = hosts.ok_or("a list of NUMBER@ADDRESS, separated by commas")?;
             }
             "coterie.network" if value == "dhcp" => self.attachment = Some(None),
             "coterie.network" => {
@@ -259,7 +267,10 @@ impl Found {
             }
             (Some(_), Some(_)) | (None, None) => return Err(SettingsError::NoBeginning),
         };
-        let hosts: Vec<_> = nodes.iter().filter_map(|it| Some((it.id, it.host.clone()?))).collect();
+        let mut hosts: Vec<_> =
+            nodes.iter().filter_map(|it| Some((it.id, it.host.clone()?))).collect();
+        hosts.retain(|(id, _)| self.hosts.iter().all(|(moved, _)| moved != id));
+        hosts.extend(self.hosts);
         if self.attachment.is_some() || !hosts.is_empty() {
             if let Some(other) = nodes.iter().find(|it| it.id != id && it.host.is_none()) {
                 return Err(SettingsError::NoHost(other.id));

@@ -67,8 +67,8 @@ impl Refused {
 pub(crate) struct Gate {
     pub(crate) access: Access,
     pub(crate) policy: Arc<Policy>,
-    /// Whether the policy is known to be out of date.
-    pub(crate) is_owner_only: bool,
+    /// While the policy is known to be out of date: the only login that is served.
+    pub(crate) sole_login: Option<Login>,
     /// This node.
     pub(crate) own: NodeId,
     /// The nodes of the cluster and their URLs, in ascending order.
@@ -84,7 +84,7 @@ impl Gate {
         let mut gate = Gate {
             access,
             policy: Arc::default(),
-            is_owner_only: false,
+            sole_login: None,
             own,
             nodes: Vec::new(),
             names: None,
@@ -152,7 +152,7 @@ impl Gate {
             ));
         }
         let login = self.login(request, transport);
-        if self.is_owner_only && login != Some(Login::OWNER) {
+        if self.sole_login.is_some_and(|sole| login != Some(sole)) {
             return Err(Refused::unrecorded(Response::text(503, UNKNOWN_USERS)));
         }
         let is_change = !matches!(request.method.as_str(), "GET" | "HEAD");

@@ -9,6 +9,15 @@ use raft::Promise;
 /// Number of its own starts that a node remembers. Older records are compared with the oldest of them.
 pub const STARTS_MAX: usize = 16;
 
+/// The starts of a node are numbered in *generations* of so many. An operator who overwrites the disks of all
+/// members moves them to the next generation, and so declares void whatever was promised before.
+const GENERATION_STARTS: u32 = 1_000_000;
+
+/// The number of the first start in the generation after that of this start. `None` if there is none.
+pub fn first_start_of_next_generation(start: u64) -> Option<u32> {
+    (u32::try_from(start).ok()? / GENERATION_STARTS + 1).checked_mul(GENERATION_STARTS)
+}
+
 /// Encoded size of a [`Record`] or a [`Start`].
 pub(super) const RECORD_BYTES: usize = 33;
 
@@ -69,6 +78,10 @@ impl History {
     /// Whether this disk has everything that the record knows of. The number of starts alone would not do: an
     /// old copy catches up with it by starting a few times, and a copy of a running node's disk has the same.
     pub fn contains(&self, record: Record) -> bool {
+        let generation = |life: Life| life.epoch / GENERATION_STARTS;
+        if self.latest().is_some_and(|start| generation(start.life) > generation(record.life)) {
+            return true;
+        }
         let is_forgotten = self.0.first().is_some_and(|first| first.life.epoch > record.life.epoch);
         let later = match self.0.iter().position(|start| start.life == record.life) {
             Some(position) => &self.0[position + 1..],

@@ -27,7 +27,7 @@ use net::links::Life;
 use raft::{Configuration, Promise};
 
 use evidence::UNREADABLE;
-pub use evidence::{History, Record, STARTS_MAX};
+pub use evidence::{History, Record, STARTS_MAX, first_start_of_next_generation};
 use founding::FoundingStage;
 pub use founding::{Founding, Unfounded};
 use hello::HELLO_INTERVAL;

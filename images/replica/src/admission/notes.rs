@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The version is 1 plus flags. 1 says that the node refuses frames in clear. With 2, a milestone follows the
-//! version (`index:8 term:8`), and with 4, then a wrapped link key (`length:4 bytes`).
+//! version (`index:8 term:8`), and with 4, then a wrapped link key (`length:4 bytes`). 8 says that the
+//! token in the node's settings is retired.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,6 +17,8 @@ use core::fmt;
 
 use base::codec::{Codec, Custom, DecodeError, Reader, Writer, choice, record};
 use base::{LogIndex, NodeId, Term, limits};
+use net::links::Life;
+use raft::Promise;
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
@@ -27,7 +30,8 @@ mod flag {
     pub(super) const IS_ENCRYPTED: u8 = 1;
     pub(super) const WITH_MILESTONE: u8 = 2;
     pub(super) const WITH_KEY: u8 = 4;
-    pub(super) const ALL: u8 = IS_ENCRYPTED | WITH_MILESTONE | WITH_KEY;
+    pub(super) const IS_TOKEN_RETIRED: u8 = 8;
+    pub(super) const ALL: u8 = IS_ENCRYPTED | WITH_MILESTONE | WITH_KEY | IS_TOKEN_RETIRED;
 }
 
 /// Maximum size of a wrapped link key.
@@ -94,6 +98,8 @@ pub struct PeerProgress {
     pub is_encrypted: bool,
     /// The last entry that has changed who may use the node, if there is one.
     pub milestone: Option<(LogIndex, Term)>,
+    /// Whether the token in the node's settings is retired as of the milestone.
+    pub is_token_retired: bool,
     /// The link key that has replaced the key from the hypervisor. It is wrapped by the replaced key.
     pub key: Option<Vec<u8>>,
     /// The starts of this disk.
@@ -106,7 +112,7 @@ pub struct PeerProgress {
 
 record!(PeerProgress {
     is_strict, is_encrypted as IN_VERSION, history, verdict as VerdictFormat, records as RECORDS;
-    milestone, key
+    milestone, is_token_retired, key
 } if records.len() <= RECORDS_MAX);
 
 choice!(Option<Verdict> as VerdictFormat {
@@ -135,6 +141,27 @@ const RECORDS: Custom<BTreeMap<NodeId, Record>> = Custom {
 };
 
 impl PeerProgress {
+    /// The notes of a disk that begins a [generation](super::first_start_of_next_generation) together with
+    /// these peers. They shut out every machine that has not got a disk of that generation. `model` is the
+    /// notes of the disk whose history goes on.
+    #[must_use]
+    pub fn of_generation(
+        self,
+        first_start: u32,
+        peers: &[NodeId],
+        model: &PeerProgress,
+    ) -> PeerProgress {
+        let life = Life { epoch: first_start, nonce: 0 };
+        let record = Record { life, raft: Promise::default(), signed: 0 };
+        PeerProgress {
+            is_strict: model.is_strict,
+            is_encrypted: model.is_encrypted,
+            key: self.key,
+            records: peers.iter().map(|peer| (*peer, record)).collect(),
+            ..PeerProgress::default()
+        }
+    }
+
     /// Encodes the notes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -142,6 +169,7 @@ impl PeerProgress {
         let flag_if = |condition: bool, flag: u8| if condition { flag } else { 0 };
         let flags = flag_if(self.is_encrypted, flag::IS_ENCRYPTED)
             | flag_if(self.milestone.is_some(), flag::WITH_MILESTONE)
+            | flag_if(self.is_token_retired, flag::IS_TOKEN_RETIRED)
             | flag_if(self.key.is_some(), flag::WITH_KEY);
         writer.u8(VERSION + flags);
         if let Some(milestone) = &self.milestone {
@@ -167,7 +195,9 @@ impl PeerProgress {
         let milestone = has(flag::WITH_MILESTONE).then(|| Codec::read(&mut reader)).transpose()?;
         let key = has(flag::WITH_KEY).then(|| Codec::read(&mut reader)).transpose()?;
         let notes = PeerProgress::from_bytes(reader.rest())?;
-        Ok(PeerProgress { is_encrypted: has(flag::IS_ENCRYPTED), milestone, key, ..notes })
+        let is_encrypted = has(flag::IS_ENCRYPTED);
+        let is_token_retired = has(flag::IS_TOKEN_RETIRED);
+        Ok(PeerProgress { is_encrypted, milestone, is_token_retired, key, ..notes })
     }
 }
 

@@ -83,10 +83,21 @@ impl Admission {
         self.notes.milestone
     }
 
+    /// Whether the token in the node's settings is retired as of the milestone.
+    pub(crate) fn is_token_retired(&self) -> bool {
+        self.notes.is_token_retired
+    }
+
     /// Replaces the milestone if the new one is later, and writes the notes at once.
-    pub(crate) fn set_milestone(&mut self, milestone: (LogIndex, Term), now: Instant) {
+    pub(crate) fn set_milestone(
+        &mut self,
+        milestone: (LogIndex, Term),
+        is_token_retired: bool,
+        now: Instant,
+    ) {
         if Some(milestone) > self.notes.milestone {
             self.notes.milestone = Some(milestone);
+            self.notes.is_token_retired = is_token_retired;
             self.outputs.push_back(Output::Keep { notes: self.notes.encode(), deadline: now });
         }
     }

@@ -50,6 +50,7 @@ fn the_largest_notes_fit_and_are_read_back() {
         is_strict: true,
         milestone: Some((base::LogIndex(7), base::Term(2))),
         is_encrypted: true,
+        is_token_retired: true,
         key: Some(alloc::vec![7; super::notes::KEY_MAX_BYTES]),
         history: history((1..99).map(|epoch| record(epoch, 1, 2, 3))),
         verdict: Some(Verdict::Lost { witness: id(1), record: record(1, 2, 3, 4) }),

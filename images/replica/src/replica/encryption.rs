@@ -88,12 +88,17 @@ impl ReplicatedLog {
         milestone.map_or(LogIndex(0), |(index, _)| index)
     }
 
+    /// Whether the token in the node's settings is retired as of the [milestone](Self::milestone).
+    pub fn is_token_retired(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.admission.is_token_retired())
+    }
+
     /// Makes an applied entry the [milestone](Self::milestone) of later starts.
-    pub fn set_milestone(&mut self, index: LogIndex, now: Instant) {
+    pub fn set_milestone(&mut self, index: LogIndex, is_token_retired: bool, now: Instant) {
         if let Some(Member { raft, admission, .. }) = &mut self.member
             && let Some(term) = raft.term_at(index)
         {
-            admission.set_milestone((index, term), now);
+            admission.set_milestone((index, term), is_token_retired, now);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The capability to replace the node's disk and image.
+//! The capability to replace the node's disk, image and settings.
 
 use crate::Ticket;
 
@@ -10,4 +10,6 @@ pub enum MachineEffect {
     SeizeDisk(Ticket),
     /// The image that runs is confirmed, so the machine need not go back to the other one.
     EndTrial,
+    /// Shut down, and start again.
+    Restart,
 }

@@ -168,7 +168,7 @@ pub const DEFINITION: Definition = Definition {
     account: Account::Store("containers"),
     volumes: &[partition::VOLUME],
     locate_volumes: |disk| {
-        let found = partition::find_partition(disk.front, disk.sectors, &disk.partitions);
+        let found = partition::find_partitions(disk.front, disk.sectors, &disk.partitions);
         disk.partitions.extend(found);
     },
     check_offer: |offer| profile(offer, 0, 0).validate(),

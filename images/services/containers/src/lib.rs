@@ -64,7 +64,7 @@ use logs::{Excerpt, Logs};
 use memory::Memory;
 use migration::Migrations;
 use outbox::{Awaited, Outbox, Topic};
-pub use partition::find_partition;
+pub use partition::find_partitions;
 use programs::Programs;
 use requests::{DryRuns, Pending};
 use runs::RunningReplicas;
@@ -145,10 +145,10 @@ impl Containers {
         let memory = Memory::new(start.memory);
         let Memory { program_bytes, log_bytes, .. } = memory;
         let memory_bytes = images.map_or(0, |_| memory.shared_bytes);
-        let first = images.map_or(0, |it| it.partition.first);
-        let sectors = images.map_or(0, |it| it.partition.sectors);
+        let all = start.volumes.iter().map(|it| it.partition);
+        let own = all.filter(|it| it.kind == partition::VOLUME.kind).map(|it| it.first..it.end());
         let blocks = images.map_or(start.blocks, |images| &images.blocks).clone();
-        let store = Store::new(first, sectors, blocks, DISK_TAG);
+        let store = Store::on(&Vec::from_iter(own), blocks, DISK_TAG);
         let profile = profile(start.offer, memory_bytes, store.capacity_bytes()).into();
         let config =
             sched::Config { id: id.into(), boot: seed, profile, capacities: Capacities::NODE };

@@ -93,7 +93,8 @@ impl Region {
         };
         if table.format > LAST_FORMAT_WITHOUT_TABLE {
             let mut region = Region::among(&table.partitions)?;
-            if table.can_grow_to(disk_sectors) && region.extensions.len() < EXTENSIONS_MAX {
+            let has_room = region.extensions.len() < EXTENSIONS_MAX && table.vacancies() > 0;
+            if table.can_grow_to(disk_sectors) && has_room {
                 // It is used before the table lists it, so its start must not depend on the new size.
                 let sectors = Region::of(disk_sectors - table.disk_sectors)
                     .entries

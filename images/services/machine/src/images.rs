@@ -19,7 +19,7 @@ use shell::Value;
 use crate::job::{Job, Step};
 use crate::{MachineService, conflict};
 
-const TRIAL_SECONDS_DEFAULT: u64 = 120;
+pub(crate) const TRIAL_SECONDS_DEFAULT: u64 = 120;
 const ELF_MAGIC: &[u8] = b"\x7fELF";
 /// The ID of an image is the beginning of its digest.
 const ID_DIGITS: usize = 16;

@@ -3,6 +3,7 @@
 use alloc::collections::VecDeque;
 
 use bootdisk::Record;
+use bootdisk::area::Overrides;
 use bytes::Bytes;
 use service::Response;
 
@@ -16,6 +17,8 @@ pub(crate) enum Step {
     Flush,
     /// Note that this record of the loader is on the disk now.
     Recorded(Record),
+    /// Note that these overrides are on the disk now, and whether they confirm the settings on trial.
+    Overridden { overrides: Overrides, ends_trial: bool },
     /// Take the disk, and wait until the rest of the node has no more requests on it.
     Seize,
     /// Tell the node that the image that runs is confirmed.

@@ -1,5 +1,6 @@
-//! What an operator otherwise does through the hypervisor: read and restore the disk, and replace the image.
-//! All routes are below `/v1/machine`, where the node asks for the token.
+//! What an operator otherwise does through the hypervisor: read and restore the disk, replace the image,
+//! change settings, and read the log of the previous run. All routes are below `/v1/machine`, where the node
+//! asks for the token.
 //!
 //! Requests take turns. Each is checked when its turn comes, and becomes a [`Job`]: a few steps on the disk,
 //! one after the other, and a response.
@@ -11,7 +12,9 @@ extern crate alloc;
 mod disk;
 mod images;
 mod job;
+mod last_log;
 mod routes;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -24,8 +27,8 @@ use block::{BlockCompletion, BlockRequest, SECTOR_BYTES};
 use net::http;
 use pool::Pool;
 use service::{
-    Effect, ErrorCode, Event, Machine, MachineEffect, Outcome, Request, RequestId, Response,
-    Service, ServiceError, Ticket,
+    Effect, ErrorCode, Event, Machine, MachineArea, MachineEffect, Outcome, Request, RequestId,
+    Response, Service, ServiceError, Ticket,
 };
 
 pub use disk::TRANSFER_MAX_BYTES;
@@ -47,6 +50,10 @@ enum Operation {
     UploadImage,
     TryImage,
     ConfirmImage,
+    ShowSettings,
+    TrySettings,
+    ConfirmSettings,
+    LastLog,
 }
 
 /// A request that waits for its turn.
@@ -75,6 +82,8 @@ struct MachineService {
     /// Whether only this service uses the disk, which lasts until the node restarts.
     is_seized: bool,
     upload: Option<images::Upload>,
+    /// When to restart, while settings are on trial.
+    revert_at: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
@@ -82,9 +91,22 @@ fn conflict(text: &'static str) -> ServiceError {
     ServiceError::new(ErrorCode::Conflict, text)
 }
 
+const NO_AREA: &str = "the disk of this node has the layout of release 0.1.0, without room for this; \
+    enlarge the disk, and restart the node twice";
+
 impl MachineService {
+    fn area(&self) -> Result<&MachineArea, ServiceError> {
+        self.machine.area.as_ref().ok_or(conflict(NO_AREA))
+    }
+
     fn new(machine: Machine, blocks: Pool) -> MachineService {
+        let area = machine.area.as_ref();
+        let notes = area
+            .into_iter()
+            .flat_map(|it| last_log::note(it).into_iter().chain(settings::note(it)));
         MachineService {
+            effects: notes.collect(),
+            revert_at: area.and_then(settings::revert_at),
             machine,
             blocks,
             waiting: VecDeque::new(),
@@ -93,7 +115,6 @@ impl MachineService {
             retry_at: None,
             is_seized: false,
             upload: None,
-            effects: VecDeque::new(),
         }
     }
 
@@ -109,6 +130,10 @@ impl MachineService {
             }
             (Operation::TryImage, [seconds]) => self.begin_trial(seconds),
             (Operation::ConfirmImage, []) => self.confirm(),
+            (Operation::ShowSettings, _) => Ok(Job::responding(self.show_settings()?)),
+            (Operation::TrySettings, [seconds, words]) => self.try_settings(seconds, words),
+            (Operation::ConfirmSettings, []) => self.confirm_settings(),
+            (Operation::LastLog, _) => Ok(Job::responding(self.show_last_log()?)),
             _ => Err(service::invalid("wrong arguments")),
         }
     }
@@ -117,7 +142,11 @@ impl MachineService {
         let record = shell::Record::default()
             .with("memory_bytes", self.machine.memory_bytes)
             .with("disk_sectors", self.machine.disk_sectors)
-            .with("is_seized", self.is_seized);
+            .with("is_seized", self.is_seized)
+            .with(
+                "last_failure",
+                self.machine.area.as_ref().and_then(last_log::failure).map(shell::Value::text),
+            );
         self.describe_images(record).into()
     }
 
@@ -148,6 +177,9 @@ impl MachineService {
             Some(Step::Recorded(record)) => {
                 self.machine.boot.as_mut()?.record = record;
                 return Some(());
+            }
+            Some(Step::Overridden { overrides, ends_trial }) => {
+                return self.take_overrides(overrides, ends_trial);
             }
             Some(Step::Seize) => {
                 self.is_busy = true;
@@ -217,10 +249,12 @@ impl Service for MachineService {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.retry_at
+        let notes = (!self.effects.is_empty()).then_some(Instant::ORIGIN);
+        Instant::earliest([self.retry_at, self.revert_at, notes])
     }
 
     fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        self.revert_if_due(now);
         while self.effects.is_empty() && !self.is_busy && self.advance(now).is_some() {}
         self.effects.pop_front()
     }

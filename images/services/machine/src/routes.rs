@@ -21,14 +21,16 @@ const _: () = assert!(http::PART_BYTES.is_multiple_of(block::SECTOR_BYTES));
 pub const DEFINITION: Definition = Definition {
     capabilities: &[Capability::Disk, Capability::Machine],
     routes: &[
-        Route::page("/v1/machine", &Operation::Status).needing(Permission::MACHINE),
+        Route::page("/v1/machine", &Operation::Status).needing(Permission::BACKUP),
         Route::new("GET", "/v1/machine/disk", &Operation::ReadDisk, |request, _| {
             parameters(request, &["sector", "count"])
         })
+        .needing(Permission::BACKUP),
+        Route::new("PUT", "/v1/machine/disk", &Operation::WriteDisk, |request, _| {
+            with_content(request, "sector")
+        })
+        .taking(BodyRule { max_bytes: TRANSFER_MAX_BYTES, is_in_parts: false })
         .needing(Permission::MACHINE),
-        Route::new("PUT", "/v1/machine/disk", &Operation::WriteDisk, sectors)
-            .taking(BodyRule { max_bytes: TRANSFER_MAX_BYTES, is_in_parts: false })
-            .needing(Permission::MACHINE),
         Route::new("POST", "/v1/machine/disk/seize", &Operation::SeizeDisk, |request, _| {
             parameters(request, &[])
         })
@@ -44,15 +46,28 @@ pub const DEFINITION: Definition = Definition {
             parameters(request, &[])
         })
         .needing(Permission::MACHINE),
+        Route::page("/v1/machine/settings", &Operation::ShowSettings).needing(Permission::MACHINE),
+        Route::new("POST", "/v1/machine/settings/try", &Operation::TrySettings, |request, _| {
+            with_content(request, "seconds")
+        })
+        .needing(Permission::MACHINE),
+        Route::new(
+            "POST",
+            "/v1/machine/settings/confirm",
+            &Operation::ConfirmSettings,
+            |request, _| parameters(request, &[]),
+        )
+        .needing(Permission::MACHINE),
+        Route::page("/v1/machine/log", &Operation::LastLog).needing(Permission::MACHINE),
     ],
     ..Definition::new("machine", service::Area::Members, ServiceId::new(12), |start| {
         Ok(Some(Box::new(MachineService::new(start.machine.clone(), start.blocks.clone()))))
     })
 };
 
-/// The arguments of a write to the disk: the first sector, and the content.
-fn sectors(request: &http::Request, _: &str) -> RouteArguments {
-    let mut arguments = parameters(request, &["sector"])?;
+/// The arguments of a request with one parameter: its value, and the content.
+fn with_content(request: &http::Request, parameter: &str) -> RouteArguments {
+    let mut arguments = parameters(request, &[parameter])?;
     arguments.push(Bytes::copy_from_slice(&request.content));
     Ok(arguments)
 }

@@ -1,5 +1,7 @@
 //! The service on a disk whose power may fail after any request.
 
+mod settings;
+
 use bootdisk::{Record, Slot, Start};
 use bytes::Bytes;
 use service::testing::Disk;
@@ -30,7 +32,8 @@ impl World {
             record.trial.take().unwrap_or(Start { slot: record.image, trial_seconds: None });
         disk.sector(RECORD).copy_from_slice(&record.encode()[..SECTOR_BYTES]);
         let boot = Some(BootDisk { start, slots: SLOTS, record_sector: RECORD, record });
-        let machine = Machine { disk_sectors: 100, memory_bytes: 1, boot };
+        let area = settings::start_with(&mut disk);
+        let machine = Machine { disk_sectors: 100, memory_bytes: 1, boot, area: Some(area) };
         World {
             service: MachineService::new(machine, Pool::on_heap(1, PART)),
             disk,

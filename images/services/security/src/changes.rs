@@ -28,8 +28,17 @@ const STILL_NEEDED: ServiceError = ServiceError::new(
     ErrorCode::Conflict,
     "the authority, a secret or a certificate still needs a master key that the new key lacks",
 );
+const OLD_TOKEN: ServiceError = ServiceError::new(
+    ErrorCode::Conflict,
+    "this request has the old token, and would lock you out; send it with the new token",
+);
 
 impl Security {
+    /// The login of the token that is being replaced, if one is.
+    pub(crate) fn previous_token(&self) -> Option<Login> {
+        self.state.policy.tokens().previous_login(self.token)
+    }
+
     /// The next key of this node, which must open all that the present one does.
     pub(crate) fn link_key(&self, file: &[u8]) -> Result<LinkKey, ServiceError> {
         let present = self.sealing_key().ok_or(NO_KEY)?;
@@ -96,6 +105,14 @@ impl Security {
                 Action::PutClientAuthority(ClientAuthority { name, certificates })
             }
             Update::DeleteClientAuthority => Action::DeleteClientAuthority(name),
+            Update::RotateToken => {
+                Action::RotateToken { new: hash_in(body)?, configured: self.token }
+            }
+            Update::RetireToken if self.previous_token() == Some(caller.grant.login) => {
+                return Err(OLD_TOKEN);
+            }
+            Update::RetireToken => Action::RetireToken,
+            Update::BackedUp => Action::BackedUp,
         })
     }
 
@@ -116,6 +133,12 @@ impl Security {
 
 pub(crate) fn text(word: &Bytes) -> String {
     String::from_utf8_lossy(word).into_owned()
+}
+
+/// The hash that is the body of a request.
+pub(crate) fn hash_in(body: &[u8]) -> Result<Digest, ServiceError> {
+    let hash = hex::FromHex::from_hex(body.trim_ascii()).map(Digest);
+    hash.map_err(|_| invalid("expected a SHA-256 hash in 64 hexadecimal digits"))
 }
 
 /// Whether a rule adds or removes a password that is given in the clear.
@@ -226,6 +249,7 @@ pub(crate) fn response(Applied { update, count }: Applied, unconfirmed: &[NodeId
         (Update::DeleteClientAuthority, 0) => {
             Response::error(ErrorCode::Absent, "no such authority")
         }
+        (Update::BackedUp, _) => receipt("changed", unconfirmed),
         (_, 0) => receipt("unchanged", unconfirmed),
         _ => receipt("changed", unconfirmed),
     }

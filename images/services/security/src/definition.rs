@@ -110,6 +110,12 @@ pub const DEFINITION: Definition = Definition {
             |request, _| parameters(request, &["key"]),
         ),
         item("DELETE", "/v1/security/rotation", &Operation::Update(Update::Retire)),
+        item("PUT", "/v1/security/token", &Operation::Update(Update::RotateToken)),
+        item("DELETE", "/v1/security/token", &Operation::Update(Update::RetireToken)),
+        item("POST", "/v1/backups/signature", &Operation::Query(Query::BackupSignature))
+            .needing(Permission::BACKUP),
+        item("PUT", "/v1/backups/latest", &Operation::Update(Update::BackedUp))
+            .needing(Permission::BACKUP),
         Route::new("GET", "/v1/security/audit", &Operation::Query(Query::Audit), |request, _| {
             parameters(request, &["after"])
         }),

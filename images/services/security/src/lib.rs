@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use base::codec::Codec;
 use base::{ClusterId, Instant, LiteMap, NodeId};
 use bytes::Bytes;
-use crypto::{Random, SealingKey};
+use crypto::{Digest, Random, SealingKey};
 use security::verdict::{self, Failure, FailureKind};
 use security::{Action, Change, Issuer, State};
 use service::{
@@ -70,6 +70,8 @@ struct Security {
     state: Arc<State>,
     /// `None` if the node was started without its link key.
     keys: Option<Keys>,
+    /// The hash of the token in the node's settings.
+    token: Option<Digest>,
     random: Random,
     /// The date at which the node's clock began, in milliseconds since 1970.
     origin_unix_ms: u64,
@@ -94,6 +96,7 @@ impl Security {
             id: start.id,
             state: Arc::default(),
             keys,
+            token: start.token,
             random,
             origin_unix_ms: start.wall_ms,
             pending: LiteMap::new(),
@@ -271,6 +274,10 @@ impl Service for Security {
             "Changes of users, secrets and members.",
             trail.head().number,
         );
+        if let Some(at_ms) = self.state.backed_up_at_ms {
+            let age = self.unix_seconds(now).saturating_sub(at_ms / 1_000);
+            page.gauge("coterie_backup_age_seconds", "Time since the latest backup.", age);
+        }
         if let Some(expires) = certificates.iter().map(|it| it.expires()).min() {
             let help = "Time until the first of the owner's certificates expires.";
             page.gauge(

@@ -41,6 +41,12 @@ pub(crate) enum Update {
     DeleteHostName,
     PutClientAuthority,
     DeleteClientAuthority,
+    /// Add a token.
+    RotateToken,
+    /// Stop accepting the previous token.
+    RetireToken,
+    /// Record that a backup is complete.
+    BackedUp,
 }
 
 /// What a query shows.
@@ -51,6 +57,8 @@ pub(crate) enum Query {
     Authority,
     /// A new certificate and key for a service.
     Identity,
+    /// The signature of a backup.
+    BackupSignature,
     Users,
     User,
     Secrets,

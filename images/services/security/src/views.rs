@@ -7,13 +7,13 @@ use acl::{Area, Caller, Credential, User};
 use base::Instant;
 use crypto::SealingKey;
 use service::query::number;
-use service::{Response, ServiceError, forbidden, invalid};
+use service::{ErrorCode, Response, ServiceError, forbidden, invalid};
 use shell::{Listing, Record, Report, Value};
 
-use crate::Security;
-use crate::changes::text;
+use crate::changes::{hash_in, text};
 use crate::operation::{Query, Request};
 use crate::refusals::{permission_of, reason_of};
+use crate::{NO_KEY, Security};
 
 const SECONDS_PER_DAY: u64 = 86_400;
 
@@ -34,6 +34,9 @@ impl Security {
                 return Ok(Response::Data(pem.trim_end().to_string().into()));
             }
             Query::Identity => return self.issue(&text(&first), &request.caller, now),
+            Query::BackupSignature => {
+                return self.sign_backup(request.arguments.last().unwrap_or(&first));
+            }
             Query::Users => users(state.policy.users().iter().map(|it| &**it)),
             Query::User => match state.policy.named(&text(&first)) {
                 Some(user) => {
@@ -95,6 +98,21 @@ impl Security {
             .into())
     }
 
+    /// Signs the hash of a backup, under the master key that opens all its secrets.
+    fn sign_backup(&self, body: &[u8]) -> Result<Response, ServiceError> {
+        let keys = self.sealing_key().ok_or(NO_KEY)?;
+        if self.state.stale_count(keys) > 0 {
+            let text = "the master key is being replaced; try again in a moment";
+            return Err(ServiceError::new(ErrorCode::Conflict, text));
+        }
+        let key = self.state.authorities.sealer(keys);
+        let signature = security::backup_signer(key).sign_message(&hash_in(body)?.0);
+        Ok(Record::default()
+            .with("master_key", Value::text(key.name()))
+            .with("signature", Value::text(hex::encode(signature.0)))
+            .into())
+    }
+
     fn status(&self) -> Record {
         let state = &self.state;
         let security::Head { number: records, hash } = state.trail.head();
@@ -114,6 +132,8 @@ impl Security {
             .with("is_master_key_replaced", state.authorities.current.key.is_some())
             .with("left_to_reseal", key.map_or(0, |it| state.stale_count(it)))
             .with("is_rotating", state.authorities.previous.is_some())
+            .with("is_token_rotating", self.previous_token().is_some())
+            .with("backup_unix_ms", state.backed_up_at_ms)
             .with("users", state.policy.users().len())
             .with("secrets", state.secrets.len())
             .with("certificates", state.certificates.len())

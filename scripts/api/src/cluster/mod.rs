@@ -5,7 +5,7 @@
 
 pub mod upgrade;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -67,6 +67,15 @@ pub trait Cluster: Sync {
     /// Where a node serves a protocol, if it does and that is known.
     fn address(&self, node: u16, protocol: Protocol) -> Option<SocketAddr>;
 
+    /// Finds a node that does not answer because it has another address, perhaps one of the `candidates`.
+    fn look_for(&self, node: u16, candidates: &[SocketAddr]);
+
+    /// Records for later commands where the nodes are now.
+    ///
+    /// # Errors
+    /// If that cannot be stored.
+    fn record_addresses(&self) -> anyhow::Result<()>;
+
     /// The loopback ports among these that the user still has to `allow` before nodes reach them.
     fn ports_to_allow(&self, ports: &BTreeSet<u16>) -> BTreeSet<u16>;
 
@@ -80,6 +89,12 @@ pub trait Cluster: Sync {
 
     /// The token and the authorities for the next request.
     fn credentials(&self) -> Credentials;
+
+    /// Replaces the cluster's token for later commands. Returns the path of a file that has the token.
+    ///
+    /// # Errors
+    /// If it cannot be stored.
+    fn store_token(&self, token: &str) -> anyhow::Result<PathBuf>;
 
     /// The authorities that this command trusts beyond the stored ones.
     fn learnt_anchors(&self) -> &LearntAnchors;
@@ -151,6 +166,13 @@ pub trait Cluster: Sync {
     /// the command has not run.
     fn run(&self, node: u16, command: &str) -> anyhow::Result<ShellAnswer>;
 
+    /// Shuts a node down, and starts it again with the present size of its disk. It does not wait for the
+    /// start, and the node may still answer for a moment.
+    ///
+    /// # Errors
+    /// If it is certain that the node does not restart.
+    fn restart(&self, node: u16) -> anyhow::Result<()>;
+
     /// Prints the log of a node; with `follow`, until the command is interrupted.
     ///
     /// # Errors
@@ -164,6 +186,13 @@ pub trait Cluster: Sync {
     /// # Errors
     /// If the disk is out of reach.
     fn read_disk(&self, node: u16) -> anyhow::Result<Box<dyn Device>>;
+
+    /// Keeps all nodes from using their disks until they [restart](Cluster::restart), and opens the disks
+    /// for durable writes. A disk that is lost may be replaced by a blank one.
+    ///
+    /// # Errors
+    /// If a disk is out of reach. That is found out first, as far as possible.
+    fn seize_disks(&self) -> anyhow::Result<BTreeMap<u16, Box<dyn Device>>>;
 
     /// Whether a node is known to have lost its disk for good.
     fn is_disk_lost(&self, node: u16) -> bool;
@@ -261,6 +290,8 @@ pub enum Advice {
     NoOtherMember,
     /// How to get room for a ledger that is nearly full, as a clause.
     EnlargeLedger,
+    /// How to get new replicas for a ledger whose members are fixed, as a clause.
+    FreeLedgerMembers,
     /// The command line that gets the cluster another node.
     AddNode,
     /// The command line that saves the data of this node, when the majority is lost.

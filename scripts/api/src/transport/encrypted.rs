@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind, Read, Write};
 
 use crypto::Random;
-use hostkit::clock;
 use tls::{Certificate, Client, Expected, Session};
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
@@ -26,15 +25,16 @@ pub struct Encrypted<S> {
 }
 
 impl<S: Read + Write> Encrypted<S> {
-    /// Shakes hands with any node that one of the authorities vouches for.
+    /// Shakes hands with any node that one of the authorities vouches for. Dates do not matter, so that
+    /// the operator gets in when clocks are wrong. They would protect nothing: a node's key is only in its
+    /// memory, next to the key of the authority.
     ///
     /// # Errors
     /// If that fails; then the error may contain a [`tls::Error`].
     pub fn connect(stream: S, anchors: Vec<Certificate>) -> io::Result<Encrypted<S>> {
         let client = Client { anchors, identity: None, protocols: &[] };
         let server = Expected { host: security::NODE_HOST.into(), uri: None };
-        let session =
-            client.connect(server, clock::since_1970().as_secs(), Random::new(keys::new_secret()?));
+        let session = client.connect_at_any_date(server, Random::new(keys::new_secret()?));
         let mut this =
             Encrypted { stream, session: session.map_err(io::Error::other)?, input: Vec::new() };
         this.digest()?;
@@ -101,7 +101,7 @@ pub(super) fn cause(error: &ureq::Error) -> Option<&tls::Error> {
 
 /// Whether a request has failed because the node's authority is unknown.
 pub(super) fn is_distrust(error: &ureq::Error) -> bool {
-    cause(error).is_some_and(|it| it.is_distrust() && !it.is_wrong_date())
+    cause(error).is_some_and(tls::Error::is_distrust)
 }
 
 /// Encrypts new connections if the cluster's authority is known. Nodes take both on one port.

@@ -2,6 +2,7 @@
 
 mod audits;
 mod files;
+mod in_place;
 mod ledgers;
 mod overwriting;
 mod states;
@@ -139,7 +140,7 @@ impl History {
         for part in shape.region().unwrap().parts() {
             Log::format(&mut disk, Location::of_part(owner, part)).unwrap();
         }
-        let mut store = Images::open(&mut disk, shape.images().unwrap()).unwrap();
+        let mut store = Images::open(&mut disk, &shape.images()).unwrap();
         images.iter().for_each(|image| store.write(Digest::of(image), image).unwrap());
         disk
     }

@@ -7,7 +7,7 @@ use super::{History, OLD, back_up, id, keys, open, replay, write};
 use crate::{Device, NotEmpty, Sparse};
 
 /// A disk whose node becomes unreachable after so many writes to all disks.
-struct Failing<'a>(&'a mut Sparse, &'a Cell<usize>);
+pub(super) struct Failing<'a>(pub(super) &'a mut Sparse, pub(super) &'a Cell<usize>);
 
 impl Device for Failing<'_> {
     fn sectors(&self) -> u64 {

@@ -11,9 +11,11 @@ use crate::{doctor, print};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Check QEMU, KVM, permissions, ports and disk space, and name the commands that fix them
+    /// Check this host and the running cluster, and name the commands that fix what is wrong
     ///
-    /// Fails if the cluster cannot run.
+    /// For a cluster on this computer, it checks QEMU, KVM, permissions, ports and disk space. For any
+    /// running cluster, it checks the nodes, the ledger, clocks, crashes, credentials and backups. Fails if
+    /// the cluster cannot run, or does not serve.
     Doctor(Output),
     /// Print the completion script for a shell
     Completion {
@@ -27,7 +29,7 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self, target: &Target) -> anyhow::Result<ExitCode> {
         match self {
-            Self::Doctor(output) => doctor::run(target.folder()?, output.is_json),
+            Self::Doctor(output) => doctor::run(target, output.is_json),
             Self::Completion { shell } => print(shell.script()),
             Self::Manual => print(&manual::page()?),
         }

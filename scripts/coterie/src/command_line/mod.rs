@@ -65,6 +65,7 @@ impl Command {
         match self {
             Command::Clusters(command) => command.reach(),
             Command::Backups(command) if command.needs_cluster() => Reach::Any,
+            Command::Installation(installation::Command::Doctor(_)) => Reach::Any,
             Command::Backups(_) | Command::Installation(_) => Reach::None,
             _ => Reach::Any,
         }

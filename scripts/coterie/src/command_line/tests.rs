@@ -46,7 +46,10 @@ fn commands_and_their_options() {
         ("restore a --verify --json", "path: \"/ .. verify: true, key: None, is_json: true"),
         ("restore a --nodes 5 --memory 128", "nodes: Some(5) .. memory_mib: Some(128)"),
         ("recover --disk a --disk b --output c", "from: None .. output: Some(\"/ .. disks: [\"/"),
-        ("recover --from 3 --into b --dry-run", "Some(\"3\"), into: Some(\"b\"), is_dry_run: true"),
+        (
+            "recover --from 3 --into b --dry-run",
+            "Some(\"3\"), into: Some(\"b\") .. is_dry_run: true",
+        ),
         ("migrate web/2 --to 3", "Some(2) }, to: Some(\"3\"), is_dry_run: false"),
         ("drain 2 --wait 0 --json", "\"2\", wait_s: Some(0), undo: false .. is_json: true"),
         ("apply a --dry-run --timeout 300", "is_dry_run: true .. Some(300)"),

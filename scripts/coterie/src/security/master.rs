@@ -19,9 +19,10 @@ use launcher::secrets::link_keys;
 use operations::Target;
 use serde_json::{Value, json};
 
-use super::authority::{Action, ROTATION};
+use super::authority::ROTATION;
 use super::{Outcome, REPLY_TIMEOUT, Session};
 
+const NO_KEY: &str = "name the file of the master key with --key";
 const STATUS: &str = "/v1/security";
 /// A node that has retired a key shakes hands with all others, and the next one waits this long for each.
 const PAUSE_PER_PEER: Duration = Duration::from_millis(10);
@@ -31,7 +32,7 @@ const RESEALED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Request {
-    /// show (default), rotate or retire
+    /// show (default), rotate, retire, or public
     action: Option<Action>,
     /// The file with the master key, which is updated (default: that of the cluster, or of the context)
     #[arg(long, value_name = "FILE", value_parser = absolute_path())]
@@ -39,6 +40,14 @@ pub(crate) struct Request {
     /// Print the result as JSON
     #[arg(long = "json")]
     is_json: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Action {
+    Show,
+    Rotate,
+    Retire,
+    Public,
 }
 
 /// One step of the replacement of the master key.
@@ -56,12 +65,19 @@ impl Request {
             return show(&Session::connect(target)?)?.print(self.is_json);
         }
         let cluster = target.open()?;
+        if action == Action::Public {
+            let key = master_key::current(&*cluster, self.key.as_deref())?.context(NO_KEY)?;
+            master_key::check(&*cluster, &key)?;
+            let text = key.public().to_text();
+            return Outcome::new(json!({ "key": key.name(), "public_key": text }), text)
+                .print(self.is_json);
+        }
         let _lock = cluster.lock()?;
         cluster.check_no_upgrade("replace the master key")?;
         let session = Session::new(cluster)?;
         let given = self.key.as_deref();
         let key = master_key::current(session.cluster(), given)?;
-        let key = key.context("name the file of the master key with --key")?;
+        let key = key.context(NO_KEY)?;
         let status = master_key::check(session.cluster(), &key)?;
         interrupt::watch()?;
         let mut rotation = Rotation { session: &session, given, progress: Progress::new() };

@@ -7,6 +7,7 @@ mod lock;
 mod master;
 mod proxy;
 mod stores;
+mod token;
 mod trail;
 mod users;
 
@@ -38,7 +39,7 @@ pub(crate) enum Command {
     ///
     /// 'add' and 'renew' write a folder with the password, a certificate, and a file 'env' for shells. A
     /// pattern is a name, or a prefix and *. The areas of --allow are mesh, containers, ledger, members,
-    /// trace and security, each also with -read at its end, and metrics and machine.
+    /// trace and security, each also with -read at its end, and metrics, backup and machine.
     User(users::Request),
     /// List, set or remove secrets, which containers get with 'run --secret'
     ///
@@ -65,8 +66,14 @@ pub(crate) enum Command {
     /// Show or replace the master key, and with it the keys of all nodes, the secrets and the authority
     ///
     /// After 'rotate', the old key and the new one are both valid. Give all clients what 'ca' prints, and
-    /// then 'retire' the old key. No node restarts. If a step is interrupted, repeat it.
+    /// then 'retire' the old key. No node restarts. If a step is interrupted, repeat it. 'public' prints the
+    /// key for 'backup --public-key'.
     Key(master::Request),
+    /// Replace the cluster's token, which is the password of 'admin'
+    ///
+    /// After 'rotate', the old token and the new one are both valid. Give the new one to those who need it,
+    /// and then 'retire' the old one.
+    Token(token::Request),
     /// Write a certificate and a key by which a program outside the cluster is a service of the mesh
     ///
     /// Callers need it for the rules in 'callers', and instances for 'instance_tls'. A user gets the identity
@@ -87,6 +94,7 @@ impl Command {
             Self::ClientCa(request) => request.run(target, stores::CLIENT_AUTHORITIES),
             Self::Ca(request) => request.run(&Session::connect(target)?),
             Self::Key(request) => request.run(target),
+            Self::Token(request) => request.run(&Session::connect(target)?),
             Self::Identity(options) => options.run(target),
             Self::AuditTrail(options) => trail::show(&Session::connect(target)?, &options),
         }

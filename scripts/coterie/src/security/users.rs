@@ -102,6 +102,8 @@ impl Rights {
         rules.extend(self.secrets.iter().map(|it| format!("secret={it}")));
         // Every command of this program begins by looking for the leader.
         rules.extend(self.allow.iter().any(|it| it != "metrics").then(|| "+@members-read".into()));
+        // A backup has the ledger too.
+        rules.extend(self.allow.iter().any(|it| it == "backup").then(|| "+@ledger-read".into()));
         rules.extend(self.allow.iter().map(|it| format!("+@{it}")));
         [rules, self.rule.clone()].concat().join(" ")
     }

@@ -5,10 +5,11 @@ mod statuses;
 mod upgrade;
 mod web_console;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -32,7 +33,7 @@ use crate::disks::{self, Problem, starts};
 use crate::machines::{launch, paused};
 use crate::ports::{etcd_ports, optional};
 use crate::secrets::{self, anchors, link_keys, master, token};
-use crate::{Local, confinement, console, layout, serial_log, state, supervisor};
+use crate::{Local, confinement, console, layout, network, serial_log, state, supervisor};
 pub use retiring::forget_node;
 pub use web_console::web_console_link;
 
@@ -84,12 +85,16 @@ impl Cluster for Local {
                 self.command("down --wipe")
             ),
             Advice::EnlargeLedger => format!(
-                "to enlarge it, run '{}', then '{}'",
-                self.command("down"),
+                "to enlarge it, run '{}'",
                 self.command(&format!(
                     "up --disk-size {}",
                     2 * u64::from(self.description.disk_mib)
                 ))
+            ),
+            Advice::FreeLedgerMembers => format!(
+                "run '{}', then '{}'",
+                self.command("up --ledger-members dynamic"),
+                self.command("add")
             ),
             Advice::AddNode => self.command("add"),
             Advice::RecoverFrom(node) => self.command(&format!("recover --from {node}")),
@@ -136,6 +141,13 @@ impl Cluster for Local {
         Some((Ipv4Addr::LOCALHOST, port).into())
     }
 
+    /// The ports of a local cluster are in its description.
+    fn look_for(&self, _: u16, _: &[SocketAddr]) {}
+
+    fn record_addresses(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     fn ports_to_allow(&self, ports: &BTreeSet<u16>) -> BTreeSet<u16> {
         ports - &self.description.allowed_ports
     }
@@ -147,6 +159,12 @@ impl Cluster for Local {
 
     fn credentials(&self) -> Credentials {
         secrets::current_credentials(self)
+    }
+
+    fn store_token(&self, token: &str) -> anyhow::Result<PathBuf> {
+        let path = self.join(token::FILE);
+        file::replace(&path, format!("{token}\n").as_bytes(), file::PRIVATE)?;
+        Ok(path)
     }
 
     fn learnt_anchors(&self) -> &LearntAnchors {
@@ -216,12 +234,27 @@ impl Cluster for Local {
         console::run(&self.join(layout::serial_socket(node)), command)
     }
 
+    fn restart(&self, node: u16) -> anyhow::Result<()> {
+        if self.is_running(node) {
+            launch::stop_node(self, node)?;
+        }
+        starts::record(self, node);
+        network::start(self)?;
+        launch::start_node(self, node).map(drop)
+    }
+
     fn print_log(&self, node: u16, follow: bool) -> anyhow::Result<()> {
         serial_log::print(self, node, follow)
     }
 
     fn read_disk(&self, node: u16) -> anyhow::Result<Box<dyn Device>> {
         disks::copying::open(self, node)
+    }
+
+    fn seize_disks(&self) -> anyhow::Result<BTreeMap<u16, Box<dyn Device>>> {
+        self.nodes().try_for_each(|node| disks::seizing::check(self, node))?;
+        launch::kill_nodes(self, self.nodes())?;
+        self.nodes().map(|node| Ok((node, disks::seizing::open(self, node)?))).collect()
     }
 
     fn is_disk_lost(&self, node: u16) -> bool {

@@ -14,6 +14,7 @@
 
 pub(crate) mod copying;
 mod problem;
+pub(crate) mod seizing;
 pub mod starts;
 
 use std::collections::BTreeMap;
@@ -202,8 +203,8 @@ fn prepare_by(file: &Path, cluster: &Local, node: u16) -> anyhow::Result<Format>
     })
 }
 
-/// Enlarges all disks while their machines are off. If it is interrupted it can be repeated. Missing disks
-/// are left to [`problem`].
+/// Enlarges all disks. A running machine keeps the old size until it starts again. If it is interrupted it
+/// can be repeated. Missing disks are left to [`problem`].
 ///
 /// # Errors
 /// If that fails, or a disk has neither the old nor the new size.

@@ -161,6 +161,12 @@ pub(super) struct Committed {
 pub(super) fn from_running(cluster: &dyn Cluster, size: MachineSize) -> anyhow::Result<Collected> {
     let Committed { node: first, disk, replayed } = committed_state(cluster)?;
     let mut collection = Collection::new(origin_of(cluster, size)?, cluster.folder(), replayed)?;
+    if !cluster.description().has_keys && open(cluster, first, &*disk)?.has_ledger() {
+        collection.note_missing(
+            "the ledger: no node tells its keys to this user, who needs the right ledger-read"
+                .into(),
+        );
+    }
     collection.add(first, Ok(disk))?;
     for node in followers_first(cluster).into_iter().filter(|node| *node != first) {
         if collection.collector.wants_more() {

@@ -70,9 +70,26 @@ pub(super) enum Keys {
     Skipped,
 }
 
-/// Compares the keys, the mesh, containers, images, and the first entry of the ledger. The log of the cluster
-/// begins after `index`.
+/// Compares the data and the first entry of the ledger. The log of the cluster begins after `index`.
 pub(super) fn compare(
+    cluster: &dyn Cluster,
+    backup: &Opened,
+    index: LogIndex,
+    keys: Keys,
+) -> anyhow::Result<()> {
+    compare_data(cluster, backup, index, keys)?;
+    if let Some(last) = backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys)
+    {
+        for node in cluster.nodes() {
+            let first = retry(|| client::page(cluster, node, "/v1/ledger/1"))?;
+            ensure!(first["entry"] == last.end.to_entry(), "node {node} has another first entry");
+        }
+    }
+    Ok(())
+}
+
+/// Compares the keys, the mesh, containers and images. The log of the cluster begins after `index`.
+pub(super) fn compare_data(
     cluster: &dyn Cluster,
     backup: &Opened,
     index: LogIndex,
@@ -82,13 +99,6 @@ pub(super) fn compare(
     let mut differences =
         if keys == Keys::Read { compare_keys(cluster, backup.state())? } else { Vec::new() };
     differences.extend(compare_services(cluster, backup.state())?);
-    if let Some(last) = backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys)
-    {
-        for node in cluster.nodes() {
-            let first = retry(|| client::page(cluster, node, "/v1/ledger/1"))?;
-            ensure!(first["entry"] == last.end.to_entry(), "node {node} has another first entry");
-        }
-    }
     for _ in 0..EXPLANATIONS_MAX {
         if !differences.is_empty() {
             let now = collecting::committed_state(cluster)?.replayed;

@@ -1,7 +1,6 @@
 //! The disk of a node as a file or a block device: raw or qcow2, bootable or not.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -32,9 +31,7 @@ const WHOLE_FILE: libc::flock = libc::flock {
 /// If a machine uses the disk, or it cannot be read.
 pub fn open(state: &StateDir, path: &Path) -> anyhow::Result<DataPartition<File>> {
     let file = open_unused(path)?;
-    let mut start = [0; QCOW2_MAGIC.len()];
-    let is_qcow2 = file.read_exact_at(&mut start, 0).is_ok() && start == QCOW2_MAGIC;
-    let raw = if is_qcow2 { convert(state, path)? } else { file };
+    let raw = if files::begins_with(&file, &QCOW2_MAGIC) { convert(state, path)? } else { file };
     Ok(DataPartition::of(raw)?)
 }
 
@@ -44,7 +41,7 @@ fn convert(state: &StateDir, path: &Path) -> anyhow::Result<File> {
     // With a relative path, a colon in the name would select a protocol.
     command
         .args(["convert", "-f", "qcow2", "-O", "raw"])
-        .arg(std::path::absolute(path)?)
+        .arg(hostkit::file::absolute(path)?)
         .arg(raw.path());
     activity::announce("converting the disk");
     files::run(&mut command).context("qemu-img, of the package qemu-utils, cannot convert it")?;

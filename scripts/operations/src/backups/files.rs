@@ -41,10 +41,15 @@ pub(super) fn scratch_folder(state: &StateDir) -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
+/// Whether a file begins with these bytes.
+pub(super) fn begins_with(file: &File, magic: &[u8]) -> bool {
+    let mut start = vec![0; magic.len()];
+    file.read_exact_at(&mut start, 0).is_ok() && start == magic
+}
+
 /// Returns the content of a file that was compressed with gzip, and any other file as it is.
 pub(super) fn decompress(state: &StateDir, file: File) -> anyhow::Result<File> {
-    let mut start = [0; GZIP_MAGIC.len()];
-    if file.read_exact_at(&mut start, 0).is_err() || start != GZIP_MAGIC {
+    if !begins_with(&file, &GZIP_MAGIC) {
         return Ok(file);
     }
     let mut plain = scratch_in(state)?;

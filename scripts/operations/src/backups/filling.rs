@@ -3,14 +3,14 @@
 //! All nodes stop using their disks before the first one is written, and none restarts until all are. So the
 //! same command finishes what an interrupted one has begun.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, ensure};
 use api::cluster::TrustChange;
 use api::description::node_id;
-use api::readiness::READY_TIMEOUT;
-use api::{Cluster, activity, client, status, trust};
+use api::{Cluster, activity, client, trust};
 use backup::{Link, MasterKey};
-use hostkit::progress::Progress;
-use hostkit::{clock, interrupt};
+use hostkit::clock;
 use remote::Remote;
 use remote::disk::RemoteDisk;
 use remote::machine::{self, Machine};
@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::comparing::{self, Keys};
 use super::files::Opened;
 use super::restoring::{self, Restored};
-use super::{collecting, ledgers};
+use super::{collecting, ledgers, resuming};
 
 const NOT_EMPTY: &str = "a backup is only restored into an empty cluster, and this one has";
 
@@ -39,17 +39,21 @@ pub(super) fn fill(
     ensure!(
         client::page(cluster, first, "/v1/security")
             .map_or(true, |it| it["is_master_key_replaced"] != true),
-        "the master key of this cluster was replaced; restore into a new one"
+        "the master key of this cluster was replaced; restore into a new one, or add --in-place"
     );
-    let anchors = authorities(cluster, backup, key)?;
-    if !machines.iter().any(|machine| machine.is_seized) {
+    let has_begun = machines.iter().any(|machine| machine.is_seized);
+    if !has_begun {
         let state = collecting::committed_state(cluster)?.replayed.state;
-        ensure!(backup.may_replace(&state), "{NOT_EMPTY} keys, services, containers or images");
-        if let Some(last) =
-            backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys)
-        {
-            begin_ledger(cluster, &last.end)?;
-        }
+        ensure!(
+            backup.may_replace(&state),
+            "{NOT_EMPTY} data or users. To overwrite its data, add --in-place"
+        );
+    }
+    let anchors = authorities(cluster, backup, key)?;
+    if let Some(last) =
+        backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys && !has_begun)
+    {
+        begin_ledger(cluster, &last.end)?;
     }
     let is_locked = client::page(cluster, first, "/v1/console")?["is_locked"] == true;
     if is_locked {
@@ -63,7 +67,7 @@ pub(super) fn fill(
         let anchors = [cluster.credentials().anchors, anchors].concat();
         cluster.record_trust(TrustChange::Locked(&anchors))?;
     }
-    restart(cluster)?;
+    resuming::resume(cluster, &BTreeMap::new())?;
     if is_locked {
         // The backup may be older than users.
         api::document(api::ask(cluster, "/v1/security/lock", Some(""))?)?;
@@ -134,28 +138,7 @@ fn write_disks(cluster: &Remote, backup: &mut Opened) -> anyhow::Result<base::Lo
     let written = backup.restore_over(cluster.description().cluster_id()?, &mut disks);
     if written.as_ref().is_err_and(|error| error.is::<backup::NotEmpty>()) {
         // A client has come first, and nothing was written.
-        restart(cluster)?;
+        resuming::resume(cluster, &BTreeMap::new())?;
     }
     written
-}
-
-fn restart(cluster: &Remote) -> anyhow::Result<()> {
-    // A node may restart before its answer has arrived; one that does not is noticed below.
-    status::at_once(cluster.nodes(), |node| cluster.run(node, "reboot").is_ok());
-    let mut progress = Progress::new();
-    let is_back = |node: &u16| {
-        machine::of(cluster, *node).is_ok_and(|it| !it.is_seized)
-            && status::of_one(cluster, *node).health.name == "healthy"
-    };
-    while let Some(node) = cluster.nodes().find(|node| !is_back(node)) {
-        let status = cluster.command("status");
-        ensure!(
-            progress.elapsed() < READY_TIMEOUT,
-            "all disks are written, but node {node} has not come back; restart its machine, see '{status}'"
-        );
-        progress.show(&format!("waiting for node {node} to restart"));
-        interrupt::check()?;
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    Ok(())
 }

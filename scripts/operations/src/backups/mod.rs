@@ -7,11 +7,14 @@ pub mod disk_file;
 mod encryption;
 mod files;
 mod filling;
+mod in_place;
 pub mod ledgers;
+mod losses;
 mod recovering;
 mod remains;
 mod replacing;
 mod restoring;
+mod resuming;
 mod settings;
 mod summary;
 mod survey;
@@ -36,8 +39,9 @@ use serde_json::{Value, json};
 use crate::{Location, Target};
 use collecting::Collected;
 pub use encryption::Protection;
-use encryption::{KeySources, Unsealed};
+use encryption::{Encryption, KeySources, Unsealed};
 use files::Opened;
+pub use in_place::{Consent, restore_in_place};
 pub use recovering::{Recover, recover};
 use restoring::Restored;
 
@@ -85,38 +89,48 @@ struct Verified {
     key: Option<MasterKey>,
 }
 
-impl Verified {
-    /// What the backup contains.
-    fn describe(&self, path: &Path) -> Output {
-        let mut json = summary::to_json(self.backup.manifest());
-        let mut text = summary::to_text(self.backup.manifest());
-        json["key"] = json!(self.key.as_ref().map(MasterKey::name));
-        json["file"] = json!(path.to_string_lossy());
-        if let Some(key) = &self.key {
-            text += &format!("It is encrypted and signed with the master key {}.\n", key.name());
-        }
-        Output { json, text }
+/// What a backup contains. `key` is the name of the master key that opens it, if it is encrypted.
+fn describe(backup: &Opened, key: Option<String>, path: &Path) -> Output {
+    let mut json = summary::to_json(backup.manifest());
+    let mut text = summary::to_text(backup.manifest());
+    json["key"] = json!(key);
+    json["file"] = json!(path.to_string_lossy());
+    if let Some(key) = key {
+        text += &format!("It is encrypted and signed with the master key {key}.\n");
     }
+    Output { json, text }
+}
 
-    /// Completes the draft of the backup at `path`, and describes it. With a key, the draft gets the
-    /// encrypted form of `plain`. Without one, it is `plain` already.
+/// A backup that is verified, and has yet to get its name.
+struct Unfinished<'a> {
+    backup: &'a Opened,
+    /// The file of `backup`.
+    plain: File,
+    draft: &'a Draft,
+    path: &'a Path,
+}
+
+impl Unfinished<'_> {
+    /// Completes the draft, and describes it. With encryption, the draft gets the encrypted form of `plain`.
+    /// Without, it must have the content of `plain` already.
     fn finish(
-        &self,
+        self,
         state: &StateDir,
-        plain: File,
-        draft: &Draft,
-        path: &Path,
+        encryption: Option<Encryption<'_>>,
     ) -> anyhow::Result<Output> {
+        let Unfinished { backup, plain, draft, path } = self;
         let name = || format!("{}", path.display());
-        let mut output = self.describe(path);
-        if let Some(key) = &self.key {
+        let mut output = describe(backup, encryption.as_ref().map(Encryption::key_name), path);
+        if let Some(Encryption::Master(key)) = &encryption {
             let kept = master_key::keep(state, key)?;
-            encryption::seal(key, plain, draft.file()?).with_context(name)?;
             output.json["key_file"] = json!(kept.to_string_lossy());
             output.text += &format!(
                 "\nOnly {} opens it. Keep a copy of that file on another computer.\n",
                 kept.display()
             );
+        }
+        if let Some(encryption) = encryption {
+            encryption.seal(plain, draft.file()?).with_context(name)?;
         }
         draft.file()?.sync_all().with_context(name)?;
         Ok(output)
@@ -152,9 +166,15 @@ pub fn back_up(
     let name = || format!("{}", path.display());
     let draft =
         if is_stream { Draft::beside(&folder.join("stream"))? } else { files::draft(path)? };
-    let Collected { collector, warnings } = collecting::from_running(cluster, size)?;
-    let key = protection.key_for(cluster, collector.state())?;
-    let plain = if key.is_some() { folder.scratch()? } else { draft.file()? };
+    let Collected { mut collector, mut warnings } = collecting::from_running(cluster, size)?;
+    if protection.is_key_lost {
+        let dropped = collector.forget_master_key();
+        warnings.extend(
+            dropped.iter().map(|it| format!("the backup lacks {it}, which needs the old key")),
+        );
+    }
+    let encryption = protection.choose(cluster, collector.state())?;
+    let plain = if encryption.is_some() { folder.scratch()? } else { draft.file()? };
     activity::announce("writing the backup");
     let written = collector.write(BufWriter::new(Watched(plain.try_clone()?)));
     let missing = written.with_context(name)?.missing;
@@ -168,9 +188,23 @@ pub fn back_up(
     );
     let backup =
         files::open(plain.try_clone()?).context("the backup does not verify, and was deleted")?;
-    let mut output = Verified { backup, key }.finish(folder.state_dir(), plain, &draft, path)?;
+    let unfinished = Unfinished { backup: &backup, plain, draft: &draft, path };
+    let mut output = unfinished.finish(folder.state_dir(), encryption)?;
     output.json["warnings"] = json!(warnings);
-    deliver(draft, path, output, is_json)
+    deliver(draft, path, output, is_json)?;
+    if missing.is_empty() {
+        record(cluster);
+    }
+    Ok(())
+}
+
+/// Tells the cluster that it has a backup. Older images refuse that, and have no metric for it.
+fn record(cluster: &dyn Cluster) {
+    if let Err(error) = api::ask(cluster, "/v1/backups/latest", Some("")) {
+        eprintln!(
+            "warning: the backup is complete, but the cluster has not recorded its date: {error:#}"
+        );
+    }
 }
 
 /// Gives a finished backup its name, or writes it to standard output.
@@ -202,7 +236,8 @@ fn deliver(
 /// # Errors
 /// If it is damaged.
 pub fn verify(state: &StateDir, source: Source<'_>, is_json: bool) -> anyhow::Result<()> {
-    let Output { json, text } = source.open(state, None)?.describe(source.path);
+    let Verified { backup, key } = source.open(state, None)?;
+    let Output { json, text } = describe(&backup, key.as_ref().map(MasterKey::name), source.path);
     Output { json, text: format!("{} is intact\n{text}", source.path.display()) }.print(is_json)
 }
 

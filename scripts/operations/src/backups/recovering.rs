@@ -1,27 +1,25 @@
 //! `recover`: makes a backup from what is left of a cluster, and saves or restores it.
 
-use std::io::{Seek, Write, stdout};
+use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use api::activity::Watched;
 use api::description::Description;
 use api::{Cluster, master_key};
 use backup::MasterKey;
 use hostkit::arguments::{absolute_file, absolute_path};
 use hostkit::file::Draft;
+use hostkit::program::UsageError;
 use hostkit::state_dir::StateDir;
 use hostkit::{interrupt, script};
 use launcher::creation::Options;
 use launcher::creation::config::UpArguments;
 
+use super::in_place::{self, Consent};
 use super::remains::{self, Remains};
 use super::survey::{self, Survey};
-use super::{Output, Verified, files, replacing};
+use super::{Output, encryption, files, replacing};
 use crate::Target;
-
-const OTHER_KEY: &str =
-    "that is not the master key of this cluster; name the right file with --key";
 
 /// The arguments of `recover`.
 #[derive(Debug, clap::Args)]
@@ -43,22 +41,29 @@ impl Recover {
 #[derive(Debug, clap::Args)]
 struct Arguments {
     /// The node whose disk has survived (default with --output: the one with the most recent log)
-    #[arg(long, value_name = "NODE", required_unless_present_any = ["output", "is_dry_run", "disks"])]
+    #[arg(long, value_name = "NODE")]
+    #[arg(required_unless_present_any = ["output", "is_dry_run", "disks", "is_in_place"])]
     from: Option<String>,
     /// The name of the new cluster (default: that of the old one, which is kept as NAME-old and gives up
     /// its ports)
     #[arg(long, value_name = "NAME", requires = "from", conflicts_with_all = ["output", "disks"])]
     into: Option<String>,
+    /// Continue from the newest disk on the same machines, and overwrite the other disks
+    #[arg(long = "in-place", conflicts_with_all = ["from", "output", "disks"])]
+    is_in_place: bool,
+    /// With --in-place: do not ask first
+    #[arg(long = "yes", requires = "is_in_place")]
+    is_confirmed: bool,
     /// Only list what the disk has and may lack
     #[arg(long = "dry-run")]
     is_dry_run: bool,
-    /// Write a backup for 'restore' instead of creating a cluster; a remote cluster needs this
+    /// Write a backup for 'restore' instead of creating a cluster
     #[arg(long, value_name = "FILE", value_parser = absolute_file())]
     output: Option<PathBuf>,
     /// Read this copy of a node's disk, raw or qcow2, instead of a cluster; repeat it for each disk
     #[arg(long = "disk", value_name = "FILE", value_parser = absolute_path())]
     disks: Vec<PathBuf>,
-    /// With --output: the cluster's master key (default: that of the cluster or its context)
+    /// With --output or --in-place: the cluster's master key (default: that of the cluster or its context)
     #[arg(long, value_name = "FILE", value_parser = absolute_path())]
     key: Option<PathBuf>,
     /// With --disk: the public keys of the ledger (default: the file 'public' beside --key)
@@ -82,6 +87,18 @@ pub fn recover(
     let needs_cluster = recover.needs_cluster();
     let (own, options) = (recover.own, recover.up.load()?);
     let describes_cluster = own.into.is_some() || options != Options::default();
+    if own.is_in_place {
+        ensure!(
+            !describes_cluster,
+            UsageError("the options of 'up' do not apply to --in-place".into())
+        );
+        let Arguments { is_dry_run, is_confirmed, is_json, key, .. } = own;
+        return in_place::recover(
+            &*target?.open()?,
+            key.as_deref(),
+            Consent { is_dry_run, is_confirmed, is_json },
+        );
+    }
     let plans_cluster =
         needs_cluster && own.output.is_none() && (!own.is_dry_run || describes_cluster);
     if let Some(from) = own.from.clone().filter(|_| plans_cluster) {
@@ -109,10 +126,8 @@ impl Arguments {
             .then(|| master_key::current(cluster, self.key.as_deref()))
             .transpose()?
             .flatten();
-        let anchors = cluster.credentials().anchors;
-        if let Some(key) = key.as_ref().filter(|_| !anchors.is_empty()) {
-            let own = survey.backup.state().security().authorities.anchors(&key.sealing());
-            ensure!(own.iter().any(|it| anchors.contains(it)), OTHER_KEY);
+        if let Some(key) = &key {
+            ensure!(encryption::is_key_of(cluster, survey.backup.state(), key), survey::OTHER_KEY);
         }
         self.save(cluster.folder().state_dir(), survey, key, draft)
     }
@@ -161,20 +176,7 @@ impl Arguments {
         let Some(Destination { draft, path }) = destination else {
             return Output { json, text: survey::NOTHING_CHANGED.into() }.print(self.is_json);
         };
-        let Survey { backup, mut file, .. } = survey;
-        let is_confidential = backup.state().is_confidential();
-        match &key {
-            Some(key) => ensure!(backup.state().security().is_opened_by(&key.sealing()), OTHER_KEY),
-            None => {
-                ensure!(
-                    !is_confidential,
-                    "this backup is encrypted with the cluster's master key; name its file with --key"
-                );
-                file.rewind()?;
-                std::io::copy(&mut Watched(file.try_clone()?), &mut draft.file()?)?;
-            }
-        }
-        let mut written = Verified { backup, key }.finish(state, file, &draft, path)?;
+        let mut written = survey.save(state, key, &draft, path)?;
         draft.publish()?;
         for field in ["file", "key", "key_file"] {
             json[field] = written.json[field].take();

@@ -169,7 +169,7 @@ pub(super) fn check_not_serving(cluster: &dyn Cluster) -> anyhow::Result<()> {
 }
 
 /// Whether the cluster serves. If a majority of its machines runs, it gets the time for an election.
-fn serves(cluster: &dyn Cluster) -> bool {
+pub(super) fn serves(cluster: &dyn Cluster) -> bool {
     let deadline = clock::now() + ELECTION_TIMEOUT;
     loop {
         let nodes = status::of(cluster);

@@ -145,8 +145,8 @@ pub(super) fn check_vacant(
         folder.path().display()
     );
     anyhow::bail!(
-        "cluster '{name}' already exists, and is never overwritten. Choose another name: '{other}'; or \
-         delete it with all its data: '{}'",
+        "cluster '{name}' already exists, and is never overwritten. Choose another name: '{other}'; replace \
+         its data with --in-place; or delete it with all its data: '{}'",
         folder.command("down --wipe")
     )
 }

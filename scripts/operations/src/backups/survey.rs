@@ -2,20 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::BufWriter;
+use std::io::{BufWriter, Seek};
+use std::path::Path;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use api::activity::{self, Watched};
 use api::cluster::DiskHistory;
 use api::description::node_id;
-use backup::{LogEnd, NodeDisk, Replayed};
+use backup::{LogEnd, MasterKey, NodeDisk, Replayed};
+use hostkit::file::Draft;
+use hostkit::state_dir::StateDir;
 use hostkit::text;
 use serde_json::{Value, json};
 
 use super::collecting::{self, Collected, Collection};
+use super::encryption::Encryption;
 use super::files::{self, Opened};
 use super::remains::{Knowledge, Remains};
-use super::summary;
+use super::{Output, Unfinished, summary};
+
+pub(super) const OTHER_KEY: &str =
+    "that is not the master key of this cluster; name the right file with --key";
+const NO_KEY: &str =
+    "this backup is encrypted with the cluster's master key; name its file with --key";
 
 /// The last line of a dry run.
 pub(super) const NOTHING_CHANGED: &str = "\nNothing was changed.\n";
@@ -24,9 +33,11 @@ pub(super) const NOTHING_CHANGED: &str = "\nNothing was changed.\n";
 pub(super) struct Survey {
     /// The node from whose disk the state is.
     node: u16,
+    /// The end of that node's log.
+    pub(super) end: LogEnd,
     pub(super) backup: Opened,
     /// The temporary file of `backup`, in clear.
-    pub(super) file: File,
+    file: File,
     caveats: Caveats,
 }
 
@@ -48,7 +59,7 @@ impl Survey {
         let replayed = collecting::replay(&disk, None).with_context(|| unusable(node))?;
         let mut caveats = Caveats::of_log(&remains, node, &replayed);
         caveats.compare(&remains, node, &replayed, &ends);
-        let is_truncated = disk.is_truncated();
+        let (is_truncated, end) = (disk.is_truncated(), replayed.end);
         let origin = remains.origin(&replayed, disk.sectors())?;
         let mut collection = Collection::new(origin, &remains.folder, replayed)?;
         if is_truncated {
@@ -68,7 +79,32 @@ impl Survey {
         let written = collector.write(BufWriter::new(Watched(file.try_clone()?)))?;
         caveats.may_be_missing.extend(written.missing.into_iter().chain(doubts));
         caveats.notes.extend(warnings);
-        Ok(Survey { node, backup: files::open(file.try_clone()?)?, file, caveats })
+        Ok(Survey { node, end, backup: files::open(file.try_clone()?)?, file, caveats })
+    }
+
+    /// Saves the backup as the draft of the file `path`, and describes it.
+    ///
+    /// # Errors
+    /// If it needs a key and has none, or that is not the cluster's.
+    pub(super) fn save(
+        &self,
+        state: &StateDir,
+        key: Option<MasterKey>,
+        draft: &Draft,
+        path: &Path,
+    ) -> anyhow::Result<Output> {
+        let mut plain = self.file.try_clone()?;
+        let contents = self.backup.state();
+        match &key {
+            Some(key) => ensure!(contents.security().is_opened_by(&key.sealing()), OTHER_KEY),
+            None => {
+                ensure!(!contents.is_confidential(), NO_KEY);
+                plain.rewind()?;
+                std::io::copy(&mut Watched(plain.try_clone()?), &mut draft.file()?)?;
+            }
+        }
+        Unfinished { backup: &self.backup, plain, draft, path }
+            .finish(state, key.map(Encryption::Master))
     }
 
     pub(super) fn to_text(&self) -> String {
@@ -110,7 +146,7 @@ fn open(remains: &Remains, node: u16) -> anyhow::Result<NodeDisk<'_>> {
 /// The node whose log is the most recent, as in an election.
 fn newest(ends: &BTreeMap<u16, anyhow::Result<LogEnd>>) -> anyhow::Result<u16> {
     let readable = ends.iter().filter_map(|(node, end)| Some((*end.as_ref().ok()?, *node)));
-    readable.max().map(|(_, node)| node).with_context(|| {
+    readable.max_by_key(|(end, _)| end.rank()).map(|(_, node)| node).with_context(|| {
         let failure = |(node, end): (&u16, &anyhow::Result<LogEnd>)| {
             Some(format!("node {node}: {:#}", end.as_ref().err()?))
         };
@@ -176,7 +212,7 @@ impl Caveats {
         for (other, end) in ends {
             let Ok(end) = end else { continue };
             usable += usize::from(end.index.0 > 0);
-            if *other != node && *end > reached {
+            if *other != node && end.rank() > reached.rank() {
                 self.may_be_missing.push(format!(
                     "writes that node {other} has: its disk is newer, with a log up to entry {} of term {}; \
                      to keep them, recover with --from {other}",

@@ -188,11 +188,9 @@ impl<'a> Replicas<'a> {
         let advice = match (self.has_quorum(), self.is_dynamic) {
             (false, _) => anew,
             (true, true) => format!("run '{}'", self.cluster.advice(Advice::AddNode)),
-            (true, false) => format!(
-                "run '{}', then '{}'. Or {anew}",
-                run("up --ledger-members dynamic"),
-                run("add")
-            ),
+            (true, false) => {
+                format!("{}. Or {anew}", self.cluster.advice(Advice::FreeLedgerMembers))
+            }
         };
         format!("To get new replicas, {advice}")
     }

@@ -5,6 +5,7 @@ pub(crate) mod boot;
 use std::io::Write;
 use std::path::Path;
 
+use anyhow::Context;
 use api::cluster::Protocol;
 use api::description::Description;
 use api::folder::Folder;
@@ -20,7 +21,7 @@ use launcher::{Local, confinement, disks, ports, supervisor};
 
 use crate::host_ports::{allowed, exposed};
 use crate::members::removal;
-use crate::report;
+use crate::{report, restart};
 
 /// Starts every node that can start, waits until the cluster serves, and prints its addresses.
 ///
@@ -66,6 +67,7 @@ pub fn up(folder: &Folder, options: &Options) -> anyhow::Result<()> {
             );
         }
     }
+    let grows = known.as_ref().is_some_and(|it| it.disk_mib != cluster.description.disk_mib);
     if let Some(known) = known {
         change_stopped(cluster, known, running.is_empty())?;
     }
@@ -82,6 +84,11 @@ pub fn up(folder: &Folder, options: &Options) -> anyhow::Result<()> {
     }
     let first = outcome.first_serving?;
     removal::catch_up(cluster)?;
+    if grows {
+        restart::Options::default().for_cluster(cluster).restart(&running).with_context(|| {
+            format!("some nodes do not use the new space yet; run '{}'", cluster.command("reboot"))
+        })?;
+    }
     write!(std::io::stdout(), "{}", report::to_table(cluster, &status::of(cluster)))?;
     show_next_steps(cluster, first)
 }
@@ -157,13 +164,11 @@ fn change_stopped(cluster: &Local, mut known: Description, is_stopped: bool) -> 
     );
     let reroutes = known.clients != new.clients || retraces;
     anyhow::ensure!(
-        is_stopped || !(moves || grows || reroutes),
+        is_stopped || !(moves || reroutes),
         "stop the cluster with '{}' before changing {}",
         cluster.command("down"),
         if moves {
             "its ports"
-        } else if grows {
-            "the disk size"
         } else if retraces {
             "--trace or --otlp"
         } else {

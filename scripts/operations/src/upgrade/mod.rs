@@ -18,6 +18,7 @@ use hostkit::interrupt;
 use serde_json::json;
 
 use crate::drain::{self, DrainPolicy};
+use crate::restart::Restarts;
 use rolling::Rolling;
 
 /// The options of the command.
@@ -61,7 +62,8 @@ pub fn run(cluster: &dyn Cluster, options: &Options) -> anyhow::Result<()> {
     drain::end_after_restarts(cluster);
     let timeout = options.timeout_s.map_or(READY_TIMEOUT, Duration::from_secs);
     let readiness = Readiness { cluster, timeout };
-    let mut rolling = Rolling { readiness, policy: options.policy, restarted: Vec::new() };
+    let mut rolling =
+        Rolling { restarts: Restarts { readiness, policy: options.policy }, restarted: Vec::new() };
     let outcome =
         carry_out(&mut rolling, options).map_err(|error| match cluster.unfinished_upgrade() {
             Some(notice) => anyhow::anyhow!("{error:#}\n{notice}"),
@@ -71,7 +73,7 @@ pub fn run(cluster: &dyn Cluster, options: &Options) -> anyhow::Result<()> {
 }
 
 fn carry_out(rolling: &mut Rolling<'_>, options: &Options) -> anyhow::Result<Outcome> {
-    let Readiness { cluster, timeout } = rolling.readiness;
+    let Readiness { cluster, timeout } = rolling.restarts.readiness;
     let direction = if options.is_rollback { Direction::Back } else { Direction::Forward };
     let request = UpgradeRequest { direction, image: options.image.clone(), timeout };
     let mut change = cluster.begin_upgrade(&request)?;
@@ -89,7 +91,7 @@ fn carry_out(rolling: &mut Rolling<'_>, options: &Options) -> anyhow::Result<Out
         } else if options.holds && change.phase() == Phase::Replacing {
             return Ok(Outcome::Held);
         }
-        formats::enable(rolling.readiness, &mut |are_new| change.begin_enabling(are_new))?;
+        formats::enable(rolling.restarts.readiness, &mut |are_new| change.begin_enabling(are_new))?;
     }
     let Ending { has_changed, has_new_formats } = change.finish()?;
     Ok(if has_changed { Outcome::Upgraded { has_new_formats } } else { Outcome::Unchanged })

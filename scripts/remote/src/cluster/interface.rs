@@ -1,8 +1,9 @@
 //! How a remote cluster does what operations need: always through HTTP, and never through a hypervisor.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
@@ -18,6 +19,7 @@ use api::transport::{Credentials, LearntAnchors, Reply};
 use api::{Cluster, activity, client, status, trust};
 use backup::{Device, MasterKey};
 use block::SECTOR_BYTES;
+use hostkit::file;
 use hostkit::progress::Progress;
 use tls::Certificate;
 
@@ -26,6 +28,9 @@ use super::upgrade::Trials;
 use crate::discovery::NOWHERE;
 use crate::disk::RemoteDisk;
 use crate::{access, log, machine};
+
+/// In the cluster's folder: the latest token that this computer has made.
+const TOKEN_FILE: &str = "http-token";
 
 impl Cluster for Remote {
     fn description(&self) -> &Description {
@@ -48,7 +53,13 @@ impl Cluster for Remote {
         match advice {
             Advice::StartNodes => "at the hypervisor".into(),
             Advice::NoOtherMember => "no other member answers; start them first".into(),
-            Advice::EnlargeLedger => "at least double the disks, and restart the nodes".into(),
+            Advice::EnlargeLedger => format!(
+                "at least double the disks at the hypervisor, and run '{}'",
+                self.command("reboot")
+            ),
+            Advice::FreeLedgerMembers => {
+                "add a node where the cluster was created, with --ledger-members dynamic".into()
+            }
             Advice::AddNode => self.command("export TOOL DIR --node ADDRESS"),
             Advice::RecoverFrom(_) => self.command("recover --output FILE"),
             Advice::NoEtcdPort => {
@@ -92,6 +103,24 @@ impl Cluster for Remote {
         (http.port() == node::HTTP_PORT).then(|| SocketAddr::new(http.ip(), port))
     }
 
+    fn look_for(&self, node: u16, candidates: &[SocketAddr]) {
+        let told = || {
+            let mut others = self.nodes().filter(|other| *other != node);
+            others.find_map(|other| self.console_at(self.http(other)).ok())?.address_of(node)
+        };
+        let is_there =
+            |address: &SocketAddr| *address != self.http(node) && self.is_at(node, *address);
+        if let Some(address) =
+            candidates.iter().copied().find(is_there).or_else(|| told().filter(is_there))
+        {
+            self.addresses().given.insert(node, address);
+        }
+    }
+
+    fn record_addresses(&self) -> anyhow::Result<()> {
+        self.update_context(|access| access.endpoints = self.endpoints())
+    }
+
     fn ports_to_allow(&self, _: &BTreeSet<u16>) -> BTreeSet<u16> {
         BTreeSet::new()
     }
@@ -105,6 +134,13 @@ impl Cluster for Remote {
     fn credentials(&self) -> Credentials {
         let Credentials { token, anchors } = self.access.credentials();
         Credentials { token, anchors: self.learnt.with(anchors) }
+    }
+
+    fn store_token(&self, token: &str) -> anyhow::Result<PathBuf> {
+        let path = self.folder.join(TOKEN_FILE);
+        file::replace(&path, format!("{token}\n").as_bytes(), file::PRIVATE)?;
+        self.update_context(|access| access.token = Some(token.into()))?;
+        Ok(path)
     }
 
     fn learnt_anchors(&self) -> &LearntAnchors {
@@ -169,10 +205,17 @@ impl Cluster for Remote {
         })
     }
 
-    /// Only the HTTP port of a node need be reachable, so this reads a key through that.
+    /// Only the HTTP port of a node need be reachable, so this reads a key through that. A user who may not
+    /// read the key asks for the authority, which a node tells everybody once it has caught up.
     fn serves(&self, node: u16, timeout: Duration) -> bool {
-        let reply = client::request(self, self.http(node), "/v1/kv/coterie:ready", None, timeout);
-        matches!(reply, Ok(Reply { status: 200 | 404, .. }))
+        let status = |path| {
+            client::request(self, self.http(node), path, None, timeout).map(|it| it.status).ok()
+        };
+        match status("/v1/kv/coterie:ready") {
+            // A node without a link key has no authority, and says so only after the read.
+            Some(403) => matches!(status("/v1/security/ca"), Some(200 | 409)),
+            status => matches!(status, Some(200 | 404)),
+        }
     }
 
     fn check_not_paused(&self, _: u16) -> anyhow::Result<()> {
@@ -198,6 +241,15 @@ impl Cluster for Remote {
         }
     }
 
+    /// The node may restart before its answer has arrived, so only a request that was not run is an error.
+    fn restart(&self, node: u16) -> anyhow::Result<()> {
+        match self.run(node, "reboot") {
+            Err(error) if error.is::<NotRun>() => Err(error),
+            Ok(answer) if !answer.is_success() => Err(anyhow!("{}", answer.output.trim_end())),
+            _ => Ok(()),
+        }
+    }
+
     fn print_log(&self, node: u16, follow: bool) -> anyhow::Result<()> {
         log::print(self, node, follow)
     }
@@ -205,6 +257,24 @@ impl Cluster for Remote {
     fn read_disk(&self, node: u16) -> anyhow::Result<Box<dyn Device>> {
         activity::announce(&format!("reading the disk of node {node}"));
         Ok(Box::new(RemoteDisk::open(self, node)?))
+    }
+
+    fn seize_disks(&self) -> anyhow::Result<BTreeMap<u16, Box<dyn Device>>> {
+        let all_run = || {
+            let save = self.advice(Advice::RecoverFrom(0));
+            format!(
+                "every member must be running. Rebuild a lost machine from its files, or move the data to \
+                 new machines with '{save}'"
+            )
+        };
+        self.nodes()
+            .try_for_each(|node| machine::of(self, node).map(drop))
+            .with_context(all_run)?;
+        let seize = |node| {
+            machine::post::<machine::Machine>(self, node, "disk/seize", &[])?;
+            Ok((node, Box::new(RemoteDisk::open(self, node)?) as Box<dyn Device>))
+        };
+        self.nodes().map(seize).collect()
     }
 
     fn is_disk_lost(&self, _: u16) -> bool {

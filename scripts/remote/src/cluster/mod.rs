@@ -103,20 +103,12 @@ impl Remote {
     /// If the name is that of another cluster.
     pub fn add_context(&self, name: &str) -> anyhow::Result<()> {
         let state = self.folder.state_dir();
-        let mut access =
-            Access { cluster: Some(self.description.id.clone()), ..self.access.clone() };
-        let mut members = Vec::from_iter(self.nodes().map(|node| self.http(node)));
-        // Names stay names, and nodes that have left are forgotten.
-        access.endpoints.retain(|url| {
-            let address = access::resolve(url).ok();
-            members.extract_if(.., |it| Some(*it) == address).count() > 0
-        });
-        members.retain(|address| *address != NOWHERE);
-        access.endpoints.extend(members.iter().map(|address| format!("http://{address}")));
+        let cluster = Some(self.description.id.clone());
+        let mut access = Access { cluster, endpoints: self.endpoints(), ..self.access.clone() };
         let known = contexts::find(state, name)?.unwrap_or_default();
         access.token = access.token.or(known.token);
         access.ca = access.ca.or(known.ca);
-        access.key = known.key;
+        access.key = access.key.or(known.key);
         access.is_unfounded = known.is_unfounded;
         contexts::save(state, name, &access)?;
         let default = contexts::command(state, &format!("use {name}"));
@@ -124,6 +116,20 @@ impl Remote {
             stdout(),
             "added context '{name}'; select it with --context {name}, or with '{default}'"
         )?)
+    }
+
+    /// The URLs of all nodes whose addresses are known.
+    fn endpoints(&self) -> Vec<String> {
+        let mut members = Vec::from_iter(self.nodes().map(|node| self.http(node)));
+        let mut endpoints = self.access.endpoints.clone();
+        // Names stay names, and nodes that have left are forgotten.
+        endpoints.retain(|url| {
+            let address = access::resolve(url).ok();
+            members.extract_if(.., |it| Some(*it) == address).count() > 0
+        });
+        members.retain(|address| *address != NOWHERE);
+        endpoints.extend(members.iter().map(|address| format!("http://{address}")));
+        endpoints
     }
 
     /// Changes the cluster's context, if it has one.
@@ -147,17 +153,5 @@ impl Remote {
     /// Whether this node, and no other machine, answers at an address.
     fn is_at(&self, node: u16, address: SocketAddr) -> bool {
         self.console_at(address).is_ok_and(|console| console.node == node)
-    }
-
-    /// Asks the others where a node is that does not answer: it may have come back with another address.
-    fn look_for(&self, node: u16) {
-        let mut others = self.nodes().filter(|other| *other != node);
-        if let Some(console) = others.find_map(|other| self.console_at(self.http(other)).ok())
-            && let Some(address) = console.address_of(node)
-            && address != self.http(node)
-            && self.is_at(node, address)
-        {
-            self.addresses().given.insert(node, address);
-        }
     }
 }

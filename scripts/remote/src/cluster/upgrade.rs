@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use api::Cluster;
-use api::cluster::NotRun;
 use api::cluster::upgrade::{
     Before, Comeback, Direction, Ending, ImageChange, Phase, Standing, UpgradeRequest,
 };
@@ -58,19 +57,11 @@ impl<'a> Trials<'a> {
         machine::post::<Machine>(self.cluster, node, route, &[]).map(drop)
     }
 
-    /// The node may restart before its answer has arrived, so only a request that was not run is an error.
-    fn reboot(&self, node: u16) -> anyhow::Result<()> {
-        match self.cluster.run(node, "reboot") {
-            Err(error) if error.is::<NotRun>() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
     /// The machine of a node that restarts, if it answers.
     fn glance(&self, node: u16) -> Option<Machine> {
         let machine = machine::of(self.cluster, node).ok();
         if machine.is_none() {
-            self.cluster.look_for(node);
+            self.cluster.look_for(node, &[]);
         }
         machine
     }
@@ -94,7 +85,7 @@ impl<'a> Trials<'a> {
         loop {
             match self.glance(node) {
                 Some(it) if !it.is_on_trial => break,
-                Some(_) if !has_asked => has_asked = self.reboot(node).is_ok(),
+                Some(_) if !has_asked => has_asked = self.cluster.restart(node).is_ok(),
                 _ => {}
             }
             let limit = 2 * (self.readiness.timeout + TRIAL_MARGIN);
@@ -146,7 +137,7 @@ impl ImageChange for Trials<'_> {
         let seconds = (self.readiness.timeout + TRIAL_MARGIN).as_secs();
         let seconds = seconds.min(bootdisk::TRIAL_SECONDS_MAX.into());
         self.post(node, &format!("image/try?seconds={seconds}"))?;
-        self.reboot(node)?;
+        self.cluster.restart(node)?;
         let trial = self.await_trial(node, before).and_then(|()| self.post(node, "image/confirm"));
         let Err(error) = trial else {
             self.ending.has_changed = true;

@@ -71,7 +71,7 @@ fn problem(tree: &Tree, line: &str) -> Option<String> {
     let text = |path| tree.file(path).map_or("", |file| &file.text);
     let has_value = |at: usize| {
         at > 0
-            && ["--name", "--state", "--context", "--endpoint", "--token-file"]
+            && ["--name", "--state", "--context", "--endpoint", "--token-file", "--ca-file"]
                 .contains(&rest[at - 1].as_str())
     };
     let first = rest.iter().enumerate().find(|(at, word)| !is_option(word) && !has_value(*at));

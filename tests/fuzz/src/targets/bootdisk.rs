@@ -4,6 +4,8 @@
 use std::io::{Cursor, Write};
 use std::sync::LazyLock;
 
+use base::checksum::crc32c;
+use bootdisk::area::{self, LastLog, LogTail, Overrides};
 use bootdisk::{Layout, Record, UserData, mbr};
 
 use crate::input::Input;
@@ -47,7 +49,28 @@ fn cd_rom(records: &[u8]) -> Vec<u8> {
     [&disk, records].concat()
 }
 
+/// A machine's area whose slots are intact, and all have this text.
+fn area_with(text: &[u8]) -> Vec<u8> {
+    let text = &text[..text.len().min(4_000)];
+    let checked = [&1_u64.to_le_bytes()[..], &(text.len() as u16).to_le_bytes(), text].concat();
+    let mut slot = [b"COTAREA1", &crc32c(&checked).to_le_bytes()[..], &checked].concat();
+    slot.resize(area::SETTINGS.slot_bytes, 0);
+    slot.repeat(area::BYTES / slot.len())
+}
+
+fn read_area(area: &[u8]) {
+    let overrides = Overrides::read(area);
+    // What a start writes when it takes a trial off the disk.
+    overrides.followed_by(&overrides.confirmed, None).encode();
+    let _ = (LastLog::read(area), LogTail::after(area));
+}
+
 pub(super) fn run(bytes: &[u8]) {
+    read_area(bytes);
+    read_area(&area_with(bytes));
+    read_area(&area_with(&Vec::from_iter(
+        bytes.iter().map(|it| b"019 \n:ab"[usize::from(it % 8)]),
+    )));
     let mut disk = DISK.clone();
     // Everything but the content of the files is in the first sectors.
     let front = Input::new(bytes).flip_bits(disk[..4_096].to_vec());

@@ -23,7 +23,7 @@ impl Host for Alone {
             term: 1,
             token,
             needs_user: false,
-            is_owner_only: false,
+            sole_login: None,
         }
     }
 

@@ -4,7 +4,7 @@ use std::io::Cursor;
 use std::sync::LazyLock;
 
 use acl::Rule;
-use backup::MasterKey;
+use backup::{MasterKey, PublicKey};
 use base::codec::Codec;
 use crypto::{LinkKey, Random};
 use security::{Action, Change, State};
@@ -117,6 +117,8 @@ pub(super) fn envelope(bytes: &[u8]) {
     file.splice(at..at, input.rest().iter().copied());
     assert_eq!(backup::unseal(&*KEYS, &file[..], std::io::sink()).is_ok(), file == *FILE);
     let _ = MasterKey::parse(&String::from_utf8_lossy(bytes));
+    let public = Input::new(bytes).flip_bits(KEYS[0].public().to_text().into());
+    let _ = [bytes, &public].map(|it| PublicKey::parse(&String::from_utf8_lossy(it)));
     let owner = (base::ClusterId(1), crate::node(1));
     let _ = LinkKey::take(owner, &mut [&[1], bytes].concat());
 }

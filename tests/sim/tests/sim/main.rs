@@ -8,6 +8,7 @@ mod conformance;
 mod containers;
 mod corruption;
 mod costs;
+mod disasters;
 mod etcd;
 mod faults;
 mod large;

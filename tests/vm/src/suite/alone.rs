@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use block::SECTOR_BYTES;
+use harness::machine::Machine;
 use harness::{Cluster, resp};
 use store::anatomy::Anatomy;
 
 use super::World;
-use crate::machine::Machine;
 
 /// Exit statuses of the image (`Exit` in `unikernel/platform`).
 pub(super) const BAD_SETTING: i32 = 33;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
+use harness::leftovers;
 use harness::{Cluster, TIMEOUT, program, wait};
 use ledger_service::Region;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use store::anatomy::Anatomy;
 
 use super::World;
 use super::damage::{flip_bit, read_region, sectors_of};
-use crate::leftovers;
 
 const NODES: [u16; 4] = [1, 2, 3, 4];
 /// The number of entries, one block each.

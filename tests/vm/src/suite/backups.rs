@@ -194,3 +194,28 @@ pub fn from_first_release(world: &mut World) -> Result<()> {
     ensure!(old_entry(&cluster, 5)?["entry"] == "entry 5", "the old ledger lacks its last entry");
     cluster.write(1, "after", "the recovery")
 }
+
+/// A cluster goes back to a backup, loses two disks and continues from the third, and then gets larger disks
+/// while it serves.
+pub fn in_place(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--disk-size", "16"])?;
+    let file = cluster.folder().join("backup").to_string_lossy().into_owned();
+    cluster.write(1, "key", "old")?;
+    cluster.run(&["backup", &file])?;
+    ensure!(cluster.metric(2, "coterie_backup_age_seconds")? < 60);
+    cluster.write(1, "key", "new")?;
+    let position = cluster.append(3, "paid")?;
+    cluster.prints(&["restore", &file, "--in-place", "--yes"], &["1 get their old value"])?;
+    cluster.expect(&[1, 2, 3], "key", "old")?;
+    cluster.write(3, "key", "last")?;
+    cluster.control_each("kill", &[1, 2])?;
+    fs::remove_file(cluster.disk(1))?;
+    fs::write(cluster.disk(2), "")?;
+    cluster.prints(&["recover", "--in-place", "--yes"], &["recovered and verified"])?;
+    cluster.prints(&["up", "--disk-size", "64"], &["enlarged the disks"])?;
+    cluster.expect(&[1, 2, 3], "key", "last")?;
+    ensure!(cluster.json(1, &format!("/v1/ledger/{position}"))?["entry"] == "paid");
+    ensure!(cluster.shell_json(2, "schedule status")?["disk_free_bytes"].as_u64() > Some(7 << 20));
+    cluster.prints(&["logs", "1", "--previous"], &["raft: ", "the node was powered off"])?;
+    cluster.prints(&["doctor"], &["all are healthy", "The cluster serves"])
+}

@@ -77,8 +77,8 @@ pub fn wrong_date(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// Most hosts have a wrong date, and so have the certificates. `status` says so, also once the cluster is
-/// locked, and it recovers with the clocks.
+/// Most hosts have a wrong date. Clients still get in once the cluster is locked, `status` names the cause,
+/// and the cluster recovers with the clocks.
 pub fn wrong_majority(world: &mut World) -> Result<()> {
     let cluster = world.boot(&[])?;
     let shows = |text| wait::retry(text, WITHIN, || cluster.prints(&["status"], &[text]));
@@ -86,9 +86,18 @@ pub fn wrong_majority(world: &mut World) -> Result<()> {
     cluster.fails(&["key", "rotate"], &["no node can serve the request", "majority"])?;
     [2, 3].into_iter().try_for_each(|node| start_ahead(&cluster, node))?;
     shows("the cluster's date is 400 days ahead")?;
-    cluster.fails(&["secure", "--force"], &["compare the dates"])?;
-    cluster.shell(1, "security lock")?;
-    shows("compare the dates")?;
+    cluster.run(&["secure", "--force"])?;
+    shows("node 1 is 400 days behind")?;
+    cluster.prints(&["doctor"], &["the cluster's date is 400 days ahead"])?;
+    // The certificates are valid by the one clock that is right, so other clients get in as well.
+    let authority = cluster.folder().join("ca.pem");
+    std::fs::write(&authority, cluster.run(&["ca"])?)?;
+    let mut curl = std::process::Command::new("curl");
+    curl.args(["-fsS", "--noproxy", "*", "--cacert"]).arg(authority);
+    let health = harness::program::run(
+        curl.arg(format!("https://127.0.0.1:{}/healthz", cluster.http_port(2))),
+    )?;
+    ensure!(health.contains("warning: the wall clocks of the nodes disagree"), "{health}");
     cluster.control_each("kill", &[2, 3])?;
     cluster.run(&["up"])?;
     wait::until("all nodes are healthy, without a warning", WITHIN, || {

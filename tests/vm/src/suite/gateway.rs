@@ -6,10 +6,10 @@ use std::time::Duration;
 use std::{fs, slice};
 
 use anyhow::{Result, ensure};
+use harness::leftovers;
 use harness::{Cluster, TIMEOUT, tcp, wait};
 
 use super::World;
-use crate::leftovers;
 
 /// Less than the timeouts that would otherwise end a connection.
 const WITHIN: Duration = Duration::from_secs(5);

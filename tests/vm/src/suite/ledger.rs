@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::leftovers;
 use harness::{Cluster, tcp, wait};
 use serde_json::Value;
 
 use super::World;
-use crate::leftovers;
 
 const NODES: [u16; 4] = [1, 2, 3, 4];
 /// How long the ledger may be unavailable after a failure.

@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::resources::*;
-use crate::selection::{Area, default, full, release};
+use runner::{Area, default, full, release};
 
 /// Each test is in one area.
 #[rustfmt::skip]
@@ -212,6 +212,13 @@ pub const AREAS: &[Area] = &[
         default("recover-old", 90, backups::from_first_release).uses(&[RELEASES]),
         full("routed-restore", 300, hypervisors::routed::restored),
         full("routed-recovery", 400, hypervisors::recovery::from_survivor),
+        full("routed-in-place", 600, hypervisors::recovery::in_place),
+        full("routed-credentials", 600, hypervisors::credentials::replaced).uses(&[TIMER]),
+        full("routed-stolen-disk", 400, hypervisors::credentials::stolen_disk),
+        full("routed-settings", 600, hypervisors::reconfiguring::remotely),
+        full("routed-manual", 600, hypervisors::manual::from_second_computer),
+        default("in-place", 120, backups::in_place),
+        full("token-replaced", 120, security::token_replaced),
         full("routed-cluster", 600, hypervisors::routed::operated),
         default("endpoint", 90, endpoint::local_cluster),
     ]},
@@ -227,6 +234,8 @@ pub const AREAS: &[Area] = &[
         full("rolling-ledger", 300, rolling::large_ledger).alone().uses(&[IMAGE_0_2]),
         full("bad-upgrade", 180, rolling::failures),
         full("ledger-released", 400, ledger_members::released).uses(&[CLIENTS, IMAGE_0_1, IMAGE_0_2]),
+        release("rolling-remote", 600, hypervisors::upgrading::from_released_disk)
+            .uses(&[IMAGE_0_3, DISK_0_3]),
         full("ledger-gaps", 180, removals::gaps).uses(&[IMAGE_0_2]),
     ]},
     Area { name: "machines", summary: "processors, firmware, hypervisors and hosts", tests: &[
@@ -257,6 +266,7 @@ pub const AREAS: &[Area] = &[
         full("kvm-firecracker", 600, hypervisors::kvm::firecracker).uses(&[HOSTS, NESTED_KVM]),
         full("hosts-files", 120, hosts::files::are_stable).uses(&[HOSTS]),
         full("hosts-libvirt", 240, hosts::libvirt::host_dies).uses(&[HOSTS]),
+        release("hosts-guide", 400, hosts::guide::works).uses(&[HOSTS, PLATFORMS]),
         full("hosts-systemd", 240, hosts::systemd::moves).uses(&[HOSTS]),
         full("hosts-locked", 120, hosts::systemd::locked).uses(&[HOSTS]),
         full("hosts-nomad", 120, hosts::nomad::runs).uses(&[HOSTS]),

@@ -4,13 +4,13 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::machine::Machine;
 use harness::threads::{self, Stop};
 use harness::{Cluster, ELECTION_WITHIN, resp, wait};
 use serde_json::Value;
 
 use super::World;
 use super::alone::{BAD_SETTING, expect_end};
-use crate::machine::Machine;
 
 /// A node joins while clients write. It then votes and serves, and is needed for a majority.
 pub fn grows(world: &mut World) -> Result<()> {

@@ -53,7 +53,9 @@ fn check_examples(folder: &str) -> Result<()> {
 /// Checks that node 1 has a sample of every metric that the alert rules name. Writes a certificate and its
 /// key into `folder`.
 fn check_metrics_of_rules(cluster: &Cluster, folder: &str) -> Result<()> {
-    // Some metrics only exist once the mesh, the scheduler and a certificate of the owner are in use.
+    // Some metrics only exist once backups, the mesh, the scheduler and a certificate of the owner are in
+    // use.
+    cluster.run(&["backup", &format!("{folder}/backup"), "--force"])?;
     cluster.mesh(1).register("shop", "a", cluster.spare_port(1))?;
     cluster.http(1).call("PUT", "/v1/groups/shop", "{}")?;
     let mut openssl = Command::new("openssl");

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use harness::leftovers;
 
 use super::World;
-use crate::leftovers;
 
 /// `up` and `down` get a cluster out of each of these states, and `status --check` tells whether it serves.
 pub fn survived(world: &mut World) -> Result<()> {

@@ -72,22 +72,14 @@ use std::path::Path;
 
 use anyhow::Result;
 
-pub use crate::world::World;
 pub use list::AREAS;
+use runner::{SKIPPED, Skip, World};
 
 /// The nodes of a cluster of the default size.
 const NODES: [u16; 3] = [1, 2, 3];
 const SERVER: &str = "target/guests/server.wasm";
 const CHURN: &str = "target/guests/churn.wasm";
 const WORKER: &str = "target/guests/worker.wasm";
-
-/// The exit status of a test or a script for which the host lacks something. Its last line says what.
-pub const SKIPPED: i32 = 77;
-
-/// The error that skips a test, with what the host lacks.
-#[derive(Debug, thiserror::Error)]
-#[error("needs {0}")]
-pub struct Skip(&'static str);
 
 /// Skips the test unless the host has `what`.
 fn require(is_there: bool, what: &'static str) -> Result<()> {

@@ -6,12 +6,12 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::machine::Machine;
 use harness::screen::Screen;
 use harness::session::Session;
 use harness::{Cluster, Program, TIMEOUT, threads, wait};
 
 use super::World;
-use crate::machine::Machine;
 
 const COMMANDS: usize = 1_000;
 

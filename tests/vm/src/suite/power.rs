@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::leftovers;
 use harness::threads::{self, Stop};
 use harness::{Cluster, resp};
 use redis::Connection;
 
 use super::World;
-use crate::leftovers;
 
 /// The number of clients, two per node.
 const WRITERS: u16 = 6;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::machine::Machine;
 use harness::{Cluster, ELECTION_WITHIN, wait};
 use hostkit::clock;
 
 use super::World;
-use crate::machine::Machine;
 
 /// The gateway cannot tell two machines with one address apart; QEMU's user network reaches each.
 const OPTIONS: &[&str] = &["--nodes", "5", "--clients", "user"];

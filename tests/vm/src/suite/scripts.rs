@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::leftovers;
 use harness::{Cluster, resp, wait};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use super::World;
-use crate::leftovers;
 
 /// How long a script may take to clean up.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -4,11 +4,13 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::machine::Machine;
+use harness::resp;
+use harness::threads::{self, Stop};
 use harness::{Cluster, ELECTION_WITHIN, Program, program, wait};
 
 use super::alone::{BAD_SETTING, expect_end};
 use super::{World, other_nodes};
-use crate::machine::Machine;
 
 const SECRET: &str = "a-marked-secret";
 const LINK_KEY: &str = "name=opt/coterie/link-key";
@@ -96,5 +98,34 @@ pub(super) fn expect_secrecy(cluster: &Cluster) -> Result<()> {
     let captured = fs::read(file)?;
     ensure!(captured.len() > value.len(), "only {} bytes were captured", captured.len());
     ensure!(!String::from_utf8_lossy(&captured).contains(SECRET), "the value is in the capture");
+    Ok(())
+}
+
+/// The token is replaced while clients write. Deleting its file still gives a stopped cluster a new one.
+pub fn token_replaced(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&[])?;
+    let file = cluster.folder().join("http-token");
+    let log_in = || {
+        let (mut connection, token) = (cluster.redis(2)?, std::fs::read_to_string(&file)?);
+        redis::cmd("AUTH").arg(token.trim()).exec(&mut connection)?;
+        anyhow::Ok((connection, token))
+    };
+    let (mut old, first) = log_in()?;
+    let write = |connection: &mut redis::Connection, stop: &Stop| {
+        std::iter::from_fn(|| (!stop.is_set()).then(|| resp::set(connection, "key", "value")))
+            .collect::<Result<()>>()
+    };
+    threads::during([&mut old], write, || cluster.run(&["token", "rotate"]))?;
+    let (mut new, second) = log_in()?;
+    threads::during([&mut new], write, || cluster.run(&["token", "retire"]))?;
+    ensure!(resp::set(&mut old, "key", "stolen").is_err(), "the old connection goes on");
+    cluster.run(&["down"])?;
+    std::fs::remove_file(&file)?;
+    cluster.run(&["up"])?;
+    cluster.run(&["user", "list"])?;
+    for token in [first, second] {
+        let result = redis::cmd("AUTH").arg(&["admin", token.trim()]).exec(&mut cluster.redis(1)?);
+        ensure!(result.is_err(), "an earlier token is valid");
+    }
     Ok(())
 }

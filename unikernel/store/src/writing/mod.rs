@@ -227,6 +227,10 @@ impl Writer {
         self.marker_due = Instant::earliest([self.marker_due, Some(due)]);
     }
 
+    pub(crate) fn skip_to_start(&mut self, epoch: u64) {
+        self.mark.epoch = self.mark.epoch.max(epoch);
+    }
+
     pub(crate) fn are_notes_durable(&self) -> bool {
         self.notes.are_durable()
     }

@@ -6,10 +6,10 @@ use anyhow::{Context, Result, ensure};
 use api::transport::Credentials;
 use base64ct::{Base64, Encoding};
 use harness::http::Client;
+use harness::leftovers;
 use harness::{Cluster, ELECTION_WITHIN, TIMEOUT, resp};
 use serde_json::{Value, json};
 
-use crate::leftovers;
 use crate::suite::snapshots::EVERY;
 use crate::suite::{NODES, World};
 

@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use harness::leftovers;
 
 use super::client::Place::Local;
 use super::parts::Operation;
 use super::{Expected, SNAPSHOTS, World};
-use crate::leftovers;
 use crate::suite::hypervisors::lone::IMAGE;
 use crate::suite::require_file;
 

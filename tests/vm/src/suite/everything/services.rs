@@ -110,12 +110,36 @@ fn replace_certificate(client: &mut Client<'_>) -> Result<()> {
         "-out",
         &certificate,
     ]))?;
-    let own_version = concat!("coterie_version:", env!("CARGO_PKG_VERSION"));
-    let is_current = client.redis("INFO server")?.to_string().contains(own_version);
+    let is_current = is_current(client)?;
     // Release 0.3.0 refuses a certificate until its own clock has reached the second in which that was made.
     let patience = if is_current { Duration::ZERO } else { Duration::from_secs(5) };
     let set = || client.place.run(&["certificate", "set", "own", &certificate, &key]);
-    wait::retry("the certificate is accepted", patience, set).map(drop)
+    wait::retry("the certificate is accepted", patience, set)?;
+    if is_current { add_host_name_and_authority(client) } else { Ok(()) }
+}
+
+/// Whether the node runs the image of this checkout, and not that of a release.
+fn is_current(client: &mut Client<'_>) -> Result<bool> {
+    let own_version = concat!("coterie_version:", env!("CARGO_PKG_VERSION"));
+    Ok(client.redis("INFO server")?.to_string().contains(own_version))
+}
+
+fn add_host_name_and_authority(client: &Client<'_>) -> Result<()> {
+    let name = format!("r{}", client.round);
+    let [certificate, key] = ["issuer.pem", "issuer.key"].map(|name| client.file(name));
+    let words =
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=issuer";
+    let mut openssl = Command::new("openssl");
+    program::run(openssl.args(words.split(' ')).args(["-keyout", &key, "-out", &certificate]))?;
+    for words in [&["host-name", "set", &name][..], &["client-ca", "set", "company", &certificate]]
+    {
+        match client.place.run(words) {
+            // A held upgrade refuses both.
+            Err(error) if format!("{error:#}").contains("not all members") => {}
+            result => drop(result?),
+        }
+    }
+    Ok(())
 }
 
 /// The node must prove that it has the key.
@@ -125,7 +149,12 @@ fn read_certificate(client: &mut Client<'_>) -> Result<Value> {
     program::run(client.curl().args(options))?;
     let mut listed = client.get("/v1/certificates")?;
     listed[0]["days_left"].take();
-    Ok(json!([fs::read_to_string(client.file("own.pem"))?, listed]))
+    let mut additions = json!([[], []]);
+    if is_current(client)? {
+        additions = json!([client.get("/v1/host-names")?, client.get("/v1/client-authorities")?]);
+        additions[1].get_mut(0).map(|authority| authority["days_left"].take());
+    }
+    Ok(json!([fs::read_to_string(client.file("own.pem"))?, listed, additions]))
 }
 
 fn is_locked(client: &mut Client<'_>) -> Result<Value> {

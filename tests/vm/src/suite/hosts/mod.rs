@@ -1,6 +1,7 @@
 //! `export`: clusters on several hosts, run by other tools.
 
 pub mod files;
+pub mod guide;
 pub mod kubevirt;
 pub mod libvirt;
 pub mod nomad;

@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::leftovers;
 use harness::{Cluster, program, wait};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::leftovers;
 use crate::suite::{World, require, require_root};
 
 /// How long nodes may take to boot and to elect, on a busy machine.
@@ -93,7 +93,8 @@ impl Export {
 pub struct Host {
     name: char,
     unshare: Child,
-    first: Pid,
+    /// Its first process.
+    pub first: Pid,
     /// The installed script.
     script: String,
     /// Its folder in the export.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::leftovers;
 use harness::qmp::Monitor;
 use harness::threads::{self, Stop};
 use harness::{Cluster, ELECTION_WITHIN, wait};
@@ -11,7 +12,6 @@ use serde_json::json;
 
 use super::lone::{Lone, Model};
 use super::{Q35, World};
-use crate::leftovers;
 
 /// The power button ends each kind of machine with ACPI, and Ctrl-Alt-Del restarts a node.
 pub fn of_boards(world: &mut World) -> Result<()> {

@@ -2,16 +2,20 @@
 
 pub mod boot_disk;
 pub mod buttons;
+pub mod credentials;
 pub mod dhcp;
 mod guest;
 pub mod kvm;
 pub mod lone;
 pub mod machines;
+pub mod manual;
 pub mod paths;
+pub mod reconfiguring;
 pub mod recovery;
 pub mod routed;
 mod saved;
 pub mod site;
+pub mod upgrading;
 pub mod watchdog;
 
 use std::fs::{self, File};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::{program, wait};
+use serde_json::Value;
 
 use super::World;
 use super::guest::{BOOTS_WITHIN, require_uefi};
@@ -19,11 +20,7 @@ const WOULD_BEGIN_WITHIN: Duration = Duration::from_secs(4);
 
 /// Two machines are rebuilt while the third is off. Then the third is all that is left.
 pub fn from_survivor(world: &mut World) -> Result<()> {
-    require_uefi()?;
-    require_guests()?;
-    let mut site = Site::new(world)?;
-    found(&mut site, "prod", &[])?;
-    fill(&site)?;
+    let mut site = in_production(world)?;
     run(&site, "--context prod recover --output saved", false, "still serves")?;
     rebuild_majority(&mut site)?;
     site.guests.retain(|node, _| *node == 3);
@@ -38,19 +35,124 @@ pub fn from_survivor(world: &mut World) -> Result<()> {
     rebuild_all(&mut site, "next")
 }
 
-/// Runs a command in the owner's folder. It must succeed or fail, and print this text.
-fn run(site: &Site, line: &str, is_success: bool, text: &str) -> Result<String> {
-    run_words(site, &Vec::from_iter(line.split(' ')), is_success, text)
+/// Somebody deletes the data. Then all machines are restored from the hypervisor's backups, and then two of
+/// them are rebuilt. Each time, one command brings the cluster back on the same machines.
+pub fn in_place(world: &mut World) -> Result<()> {
+    let mut site = in_production(world)?;
+    undo_mistakes(&site)?;
+    for node in NODES {
+        run(&site, &format!("--context prod sh {node} 'ledger append before-{node}'"), true, "")?;
+        run(&site, &format!("--context prod sh {node} 'kv set copied {node}'"), true, "")?;
+        wait::sleep(Duration::from_secs(1))?;
+        site.copy_disk(node)?;
+    }
+    site.guests.clear();
+    NODES
+        .into_iter()
+        .try_for_each(|node| site.roll_back(node).and_then(|()| start(&mut site, node)))?;
+    await_status(&site, "prod", "--context prod recover --in-place", 1)?;
+    run(&site, "--context prod doctor", false, "recover --in-place")?;
+    run(&site, "--context prod recover --in-place --yes", true, "Found on the disk of node 3")?;
+    run(&site, "--context prod sh 1 'kv get copied'", true, "3")?;
+    check_ledger(&site, "before-3")?;
+    site.guests.retain(|node, _| *node == 3);
+    run(&site, "--context prod recover --in-place --yes", false, "every member must be running")?;
+    site.copy_disk(1)?;
+    for node in [1, 2] {
+        site.install(node, "prod", node)?;
+        start(&mut site, node)?;
+    }
+    await_status(&site, "prod", "is rejected", 2)?;
+    run(&site, "--context prod recover --in-place --yes", true, "recovered and verified")?;
+    check_ledger(&site, "before-3")?;
+    check(&site, "prod")?;
+    // The machine that was believed lost turns up.
+    site.guests.remove(&1);
+    site.roll_back(1).and_then(|()| start(&mut site, 1))?;
+    await_status(&site, "prod", "is rejected", 1)?;
+    run(&site, "--context prod sh 2 'kv set last value'", true, "").map(drop)
+}
+
+fn undo_mistakes(site: &Site) -> Result<()> {
+    run(site, "--context prod user add former --keys * --output former", true, "")?;
+    run(site, "--context prod backup backup", true, "")?;
+    run(site, "--context prod user remove former", true, "")?;
+    let mut flush = Command::new("redis-cli");
+    flush.args([
+        "-h",
+        &site.address(1),
+        "--tls",
+        "--cacert",
+        &site.path("shop/ca.pem"),
+        "flushall",
+    ]);
+    flush.env("REDISCLI_AUTH", fs::read_to_string(site.path("prod/http-token"))?.trim());
+    site.on_laptop(|| program::run(&mut flush))?;
+    run(site, "--context prod sh 1 'kv set later value'", true, "")?;
+    run(site, "--context prod rm web", true, "")?;
+    run(site, "--context prod restore backup", false, "add --in-place")?;
+    let losses = "1 are deleted, 0 get their old value, 1 come back";
+    run(site, "--context prod restore backup --in-place", false, losses)?;
+    run(site, "--context prod sh 2 'kv get later'", true, "value")?;
+    let printed = run(site, "--context prod restore backup --in-place --yes --json", true, "")?;
+    let report: Value = printed.lines().next().unwrap_or_default().parse()?;
+    run(
+        site,
+        &format!("backup --verify {}", report["overwritten"].as_str().unwrap_or("?")),
+        true,
+        "1 key",
+    )?;
+    check(site, "prod")?;
+    run(site, "--context prod --token-file former/token status", false, "token")?;
+    run(site, "--context prod audit-trail", true, "restore the backup of cluster")?;
+    check_ledger(site, "restore the backup of cluster")
+}
+
+/// All nodes have the same ledger, with this text in an entry.
+fn check_ledger(site: &Site, text: &str) -> Result<()> {
+    let printed = run(site, "--context prod sh 3 'ledger append latest --json'", true, "")?;
+    let last = printed.parse::<Value>()?["position"].as_u64().unwrap_or(0);
+    let read = |node| {
+        let entry =
+            |at| run(site, &format!("--context prod sh {node} 'ledger get {at}'"), true, "");
+        (1..=last).map(entry).collect::<Result<String>>()
+    };
+    let [first, second, third] = [read(1)?, read(2)?, read(3)?];
+    ensure!(
+        first == second && first == third && first.contains(text),
+        "the ledger lacks '{text}', or differs"
+    );
+    Ok(())
+}
+
+/// A locked cluster with the context `prod`, a user, a container, a key and an entry.
+pub(super) fn in_production(world: &mut World) -> Result<Site> {
+    require_uefi()?;
+    require_guests()?;
+    let mut site = Site::new(world)?;
+    found(&mut site, "prod", &[])?;
+    fill(&site).map(|()| site)
+}
+
+/// Runs a command in the owner's folder. It must succeed or fail, and print this text. The last word of the
+/// line may be in single quotes.
+pub(super) fn run(site: &Site, line: &str, is_success: bool, text: &str) -> Result<String> {
+    let (words, last) = line
+        .split_once(" '")
+        .map_or((line, None), |(words, last)| (words, last.strip_suffix('\'')));
+    run_words(site, &Vec::from_iter(words.split(' ').chain(last)), is_success, text)
 }
 
 fn run_words(site: &Site, words: &[&str], is_success: bool, text: &str) -> Result<String> {
     println!("$ coterie {}", words.join(" "));
-    let mut command = Command::new(fs::canonicalize("scripts/cluster")?);
+    let tool = fs::canonicalize("scripts/cluster")?;
+    let mut command = Command::new(&tool);
     command.args(["--state", "owner"]).args(words);
     command.current_dir(&site.folder).stdin(Stdio::null());
     let output = site.on_laptop(|| Ok(command.output()?))?;
     let printed = program::text(&output);
     print!("{printed}");
+    super::manual::check_output(&printed, &tool.to_string_lossy())?;
     ensure!(
         output.status.success() == is_success && printed.contains(text),
         "it has ended with {}, or not printed '{text}'",
@@ -60,7 +162,7 @@ fn run_words(site: &Site, words: &[&str], is_success: bool, text: &str) -> Resul
 }
 
 /// Exports a cluster, and replaces the machines with its nodes.
-fn found(site: &mut Site, name: &str, options: &[&str]) -> Result<()> {
+pub(super) fn found(site: &mut Site, name: &str, options: &[&str]) -> Result<()> {
     let image = fs::canonicalize(IMAGE)?.to_string_lossy().into_owned();
     let nodes = NODES.map(|node| format!("--node={}", site.address(node)));
     let nodes = nodes.each_ref().map(String::as_str);
@@ -71,7 +173,7 @@ fn found(site: &mut Site, name: &str, options: &[&str]) -> Result<()> {
 }
 
 /// Switches all machines off, and starts these with new disks.
-fn rebuild(site: &mut Site, export: &str, nodes: &[u16]) -> Result<()> {
+pub(super) fn rebuild(site: &mut Site, export: &str, nodes: &[u16]) -> Result<()> {
     site.guests.clear();
     for node in nodes {
         site.install(*node, export, *node)?;
@@ -80,7 +182,7 @@ fn rebuild(site: &mut Site, export: &str, nodes: &[u16]) -> Result<()> {
     Ok(())
 }
 
-fn fill(site: &Site) -> Result<()> {
+pub(super) fn fill(site: &Site) -> Result<()> {
     let server = fs::canonicalize(SERVER)?.to_string_lossy().into_owned();
     run(site, "--context prod user add shop --keys shop:* --output shop", true, "")?;
     run_words(site, &["--context", "prod", "run", &server, "--name", "web"], true, "is running")?;
@@ -91,7 +193,7 @@ fn fill(site: &Site) -> Result<()> {
     wait::sleep(Duration::from_secs(2))
 }
 
-fn check(site: &Site, context: &str) -> Result<()> {
+pub(super) fn check(site: &Site, context: &str) -> Result<()> {
     for node in ["1", "2", "3"] {
         run_words(site, &["--context", context, "sh", node, "kv get shop:key"], true, "value")?;
     }
@@ -104,7 +206,7 @@ fn check(site: &Site, context: &str) -> Result<()> {
 }
 
 /// Waits until `status` prints this text so many times.
-fn await_status(site: &Site, context: &str, text: &str, count: usize) -> Result<String> {
+pub(super) fn await_status(site: &Site, context: &str, text: &str, count: usize) -> Result<String> {
     wait::retry(text, BOOTS_WITHIN, || {
         wait::sleep(Duration::from_millis(500))?;
         let printed = run(site, &format!("--context {context} status"), true, text)?;

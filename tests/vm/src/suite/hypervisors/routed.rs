@@ -51,7 +51,7 @@ pub fn start(site: &mut Site, node: u16) -> Result<()> {
     site.start(node, MODELS[usize::from(node) - 1])
 }
 
-fn connect(site: &Site, node: u16) -> Result<redis::Connection> {
+pub fn connect(site: &Site, node: u16) -> Result<redis::Connection> {
     let client = redis::Client::open(format!("redis://{}", site.address(node)))?;
     let connection =
         site.on_laptop(|| Ok(client.get_connection_with_timeout(Duration::from_secs(1))?))?;

@@ -5,12 +5,12 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use harness::machine::Machine;
 use harness::qmp::Monitor;
 use harness::{Cluster, ELECTION_WITHIN, Program, resp, wait};
 use redis::Connection;
 use serde_json::json;
 
-use crate::machine::Machine;
 use crate::suite::leases::read_by_lease;
 use crate::suite::{World, other_nodes};
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use harness::{Program, program, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::World;
 use super::guest::{BOOTS_WITHIN, Guest};
@@ -115,6 +115,23 @@ impl Site {
         fs::create_dir_all(&to)?;
         fs::copy(from.join("coterie.qcow2"), to.join("disk.qcow2"))?;
         Ok(fs::copy(from.join(format!("node-{node}/seed.img")), to.join("seed.img")).map(drop)?)
+    }
+
+    /// Copies the disk of a machine at one moment, as a hypervisor's backup does.
+    pub fn copy_disk(&self, node: u16) -> Result<()> {
+        let folder = self.folder.join(format!("machine-{node}"));
+        let monitor = |command| {
+            self.guests.get(&node).map(|it| it.monitor()?.execute(command, json!({}))).transpose()
+        };
+        monitor("stop")?;
+        fs::copy(folder.join("disk.qcow2"), folder.join("copy.qcow2"))?;
+        monitor("cont").map(drop)
+    }
+
+    /// Gives a machine that is off the copy of its disk.
+    pub fn roll_back(&self, node: u16) -> Result<()> {
+        let folder = self.folder.join(format!("machine-{node}"));
+        Ok(fs::rename(folder.join("copy.qcow2"), folder.join("disk.qcow2"))?)
     }
 
     /// Starts a machine with a firmware and a controller, after killing it if it runs.

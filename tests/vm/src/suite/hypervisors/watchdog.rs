@@ -64,7 +64,11 @@ fn check(world: &mut World, model: Model<'_>) -> Result<()> {
     replace_code(&cluster, address, ENDLESS_LOOP)?;
     let has_noticed = || Ok(machine.printed().contains(&format!("{MESSAGE} {address:#x}")));
     wait::until("it notices", RESTARTS_WITHIN, has_noticed).with_context(|| machine.printed())?;
-    machine.expect_start(5)
+    machine.expect_start(5)?;
+    let recorded = format!("the previous run has failed: the node hung at {address:#x}");
+    wait::until("the next run knows why", RESTARTS_WITHIN, || {
+        Ok(machine.printed().contains(&recorded))
+    })
 }
 
 /// Takes the processor away so many times, and gives it back for a moment after each.

@@ -8,7 +8,7 @@ use harness::{Cluster, resp, wait};
 use hostkit::clock;
 
 use super::Latencies;
-use crate::world::World;
+use runner::World;
 
 const FIELDS: usize = 10_000;
 const PIPELINE_WITHIN: Duration = Duration::from_secs(200);

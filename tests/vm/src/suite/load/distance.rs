@@ -11,7 +11,7 @@ use hostkit::clock;
 use super::Latencies;
 use crate::suite::migration::{Stream, nodes_of};
 use crate::suite::require_guests;
-use crate::world::World;
+use runner::World;
 
 /// A timeout, a trial vote, a vote and two commits, with room for a split vote.
 const ELECTION_ROUND_TRIPS_MAX: u32 = 20;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::threads::{self, Stop};
 use harness::{resp, wait};
 
-use crate::world::World;
+use runner::World;
 
 const CLIENTS: usize = 64;
 /// The usual factor is 14, and this leaves room for a noisy host. Release 0.3.0 often exceeds it.

@@ -8,7 +8,7 @@ use harness::backend::{Backend, Kind};
 use harness::cluster::Condition;
 use harness::workloads::{SERVICE, Workload};
 
-use crate::world::World;
+use runner::World;
 
 /// Every workload once, most of them under the condition that is hardest for it.
 pub fn briefly(world: &mut World) -> Result<()> {

@@ -8,7 +8,7 @@ use harness::workloads::Roles;
 use harness::{TIMEOUT, threads};
 use hostkit::clock;
 
-use crate::world::World;
+use runner::World;
 
 const MESSAGES: usize = 3_000;
 const WATCHERS: usize = 200;

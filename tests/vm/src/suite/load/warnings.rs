@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use harness::etcd::{self, Request};
 use harness::{Cluster, TIMEOUT, resp, wait};
 
-use crate::world::World;
+use runner::World;
 
 const WARNING: &str = "the store is nearly full";
 const VALUE_BYTES: usize = 10_000;

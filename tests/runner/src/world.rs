@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use harness::Cluster;
+use harness::leftovers::CLUSTERS;
 
-use crate::leftovers::CLUSTERS;
 use crate::runner::LANES;
 
 /// The ports for tests, in blocks. They are below the ephemeral ports, and do not overlap with the defaults
@@ -16,7 +16,16 @@ const PORT_BLOCKS: u16 = 30;
 /// A block counts as free if the ports of so many nodes are.
 const PROBED_NODES: u16 = 6;
 
+/// The exit status of a test or a script for which the host lacks something. Its last line says what.
+pub const SKIPPED: i32 = 77;
+
+/// The error that skips a test, with what the host lacks.
+#[derive(Debug, thiserror::Error)]
+#[error("needs {0}")]
+pub struct Skip(pub &'static str);
+
 /// Creates the clusters of a test.
+#[derive(Debug)]
 pub struct World {
     /// For the files of the test. It is kept if the test fails.
     pub folder: PathBuf,
@@ -28,7 +37,7 @@ pub struct World {
 
 impl World {
     /// The names of its clusters begin with `prefix`.
-    pub fn new(folder: PathBuf, prefix: String, lane: u16, is_full_size: bool) -> World {
+    pub(crate) fn new(folder: PathBuf, prefix: String, lane: u16, is_full_size: bool) -> World {
         World { folder, prefix, lane, clusters: 0, is_full_size }
     }
 
@@ -38,6 +47,9 @@ impl World {
     }
 
     /// A cluster with free ports, which has not been started.
+    ///
+    /// # Errors
+    /// If no ports are free.
     pub fn cluster(&mut self) -> Result<Cluster> {
         self.clusters += 1;
         let name = format!("{}-{}", self.prefix, self.clusters);
@@ -52,6 +64,9 @@ impl World {
     }
 
     /// Starts a cluster with these options for `up`.
+    ///
+    /// # Errors
+    /// If it does not start.
     pub fn boot(&mut self, options: &[&str]) -> Result<Cluster> {
         let cluster = self.cluster()?;
         let image = std::env::var("VM_IMAGE").ok().filter(|_| !options.contains(&"--image"));

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::leftovers::{self, CLUSTERS};
 use harness::{program, wait};
 use hostkit::{clock, interrupt};
 use libtest_mimic::{Completion, Trial};
@@ -16,11 +17,9 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 
 use crate::Options;
-use crate::leftovers::{self, CLUSTERS};
-use crate::resources::COMMON;
 use crate::results::Results;
-use crate::selection::{Test, Tier};
-use crate::suite::{SKIPPED, Skip, World};
+use crate::selection::{Resource, Test, Tier};
+use crate::world::{SKIPPED, Skip, World};
 
 /// Where logs are kept.
 const LOGS: &str = "target/vm-test";
@@ -49,12 +48,16 @@ struct Run {
 ///
 /// # Errors
 /// If the tools or images cannot be built, and after Ctrl-C.
-pub fn run_all(mut tests: Vec<&'static Test>, options: Options) -> Result<ExitCode> {
+pub fn run_all(
+    mut tests: Vec<&'static Test>,
+    common: &Resource,
+    options: Options,
+) -> Result<ExitCode> {
     let mut results = None;
     if !options.libtest.list {
         sweep()?;
-        build(&tests)?;
-        let open = |folder| Results::open(folder, &tests, options.tier());
+        build(&tests, common)?;
+        let open = |folder| Results::open(folder, &tests, common, options.tier());
         results = options.results.clone().map(open).transpose()?;
     }
     if let Some(results) = &results {
@@ -103,9 +106,9 @@ fn run_in_a_lane(test: &Test, run: &Run) -> Result<Outcome> {
 }
 
 /// Builds what the tests use, before the first time limit starts.
-fn build(tests: &[&Test]) -> Result<()> {
+fn build(tests: &[&Test], common: &Resource) -> Result<()> {
     let mut done = Vec::new();
-    let resources = [&COMMON].into_iter().chain(tests.iter().flat_map(|test| test.resources));
+    let resources = [common].into_iter().chain(tests.iter().flat_map(|test| test.resources));
     for line in resources.flat_map(|resource| resource.build) {
         if done.contains(line) {
             continue;

@@ -6,8 +6,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, wait};
 use nix::unistd::Pid;
+
+use crate::{Cluster, wait};
 
 /// How long a machine may run that was started with invalid settings.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);

@@ -10,8 +10,7 @@ use anyhow::{Context, Result};
 use crypto::Digest;
 use harness::program;
 
-use crate::resources::{COMMON, Resource};
-use crate::selection::{Test, Tier};
+use crate::selection::{Resource, Test, Tier};
 
 /// Variables that change what a test does. With one of them, its result says nothing about a usual run.
 const OVERRIDES: [&str; 8] = [
@@ -37,9 +36,14 @@ impl Results {
     ///
     /// # Errors
     /// If the folder cannot be created, or a program that all tests need is missing.
-    pub fn open(folder: PathBuf, tests: &[&Test], tier: Tier) -> Result<Results> {
+    pub fn open(
+        folder: PathBuf,
+        tests: &[&Test],
+        common: &Resource,
+        tier: Tier,
+    ) -> Result<Results> {
         fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
-        let common = format!("{}{}", describe_host()?, describe(&COMMON)?);
+        let common = format!("{}{}", describe_host()?, describe(common)?);
         let (mut described, mut inputs) = (BTreeMap::new(), BTreeMap::new());
         for test in tests {
             let mut text =

@@ -1,0 +1,45 @@
+//! Machines that have booted the disk of release 0.3.0 are upgraded over HTTP.
+
+use std::fs;
+
+use anyhow::Result;
+
+use super::World;
+use super::lone::IMAGE;
+use super::recovery::{await_status, check, fill, rebuild, run};
+use super::site::Site;
+use crate::suite::{NODES, require_guests};
+
+const OLD_IMAGE: &str = "target/peers/coterie-c5d094d";
+const OLD_DISK: &str = "target/peers/coterie-c5d094d.qcow2";
+
+/// The upgrade is held, rolled back and finished. Then the tools for a bad day work on the old disks.
+pub fn from_released_disk(world: &mut World) -> Result<()> {
+    super::guest::require_uefi()?;
+    require_guests()?;
+    let mut site = Site::new(world)?;
+    fs::copy(OLD_IMAGE, site.path("old"))?;
+    fs::copy(IMAGE, site.path("new"))?;
+    let nodes = NODES.map(|node| format!("--node={}", site.address(node))).join(" ");
+    run(&site, &format!("export cloud prod --image old {nodes}"), true, "")?;
+    fs::copy(OLD_DISK, site.path("prod/coterie.qcow2"))?;
+    rebuild(&mut site, "prod", &NODES)?;
+    run(&site, "--context prod status --wait", true, "")?;
+    fill(&site)?;
+    for (line, is_success, text) in [
+        ("backup before", true, "wrote and verified"),
+        ("restore before --in-place --yes", false, "upgrade it first"),
+        ("upgrade --image new --hold", true, "not finished"),
+        ("upgrade --rollback", true, "old image again"),
+        ("upgrade --image new", true, "upgraded"),
+        ("token rotate", true, "still valid"),
+        ("token retire", true, "is retired"),
+        ("settings set --node 1 zone=a", true, "changed"),
+        ("logs 1 --previous", true, "The run ended"),
+        ("restore before --in-place --yes", true, "restored and verified"),
+    ] {
+        run(&site, &format!("--context prod {line}"), is_success, text)?;
+    }
+    await_status(&site, "prod", "healthy", NODES.len())?;
+    check(&site, "prod")
+}
