@@ -20,6 +20,9 @@ use crate::images::Images;
 use crate::log::{Location, Log};
 use crate::state::{Occasion, State};
 
+/// The version of the settings from which all members know generations. Release 0.3.0 might admit an old
+/// disk.
+pub(crate) const GENERATIONS_VERSION: u32 = 11;
 /// More than any node has. It is only reserved.
 const MEMORY_BYTES: usize = 2_304 << 20;
 
@@ -66,8 +69,8 @@ impl<R: Read + Seek> Backup<R> {
     pub fn check_in_place(&self, present: &State) -> anyhow::Result<()> {
         let [wanted, settings] = [&self.state, present].map(|it| it.store().settings());
         ensure!(
-            settings.version >= wanted.version.max(security::VERSION),
-            "the cluster's formats are too old for that; upgrade it first"
+            settings.version >= wanted.version.max(GENERATIONS_VERSION),
+            "the cluster's formats are too old for that; upgrade it first, or move its data to new machines"
         );
         ensure!(
             self.state.memory_bytes() <= settings.store_bytes.max(present.memory_bytes()),

@@ -2,7 +2,6 @@
 
 use api::Cluster;
 use api::folder::Folder;
-use hostkit::script;
 use launcher::Local;
 use remote::{Locator, Remote};
 
@@ -67,18 +66,18 @@ impl Target {
     /// # Errors
     /// If the cluster is remote, with what the user can do instead.
     pub fn folder(&self) -> anyhow::Result<&Folder> {
-        let option = match &self.location {
+        let locator = match &self.location {
             Location::Local(folder) => return Ok(folder),
-            Location::Remote(locator) => locator.option(),
+            Location::Remote(locator) => locator,
         };
+        let option = locator.option();
         let advice = match self.command.as_str() {
-            "add" => format!(
-                "'{} {option} export TOOL DIR --node ADDRESS' prepares a node",
-                script::call("cluster")
-            ),
+            "add" => {
+                format!("'{}' prepares a node", locator.command("export TOOL DIR --node ADDRESS"))
+            }
             "recover" => {
                 "'recover --in-place' continues on its machines, and 'recover --output FILE' \
-                          saves what is left of it as a backup"
+                 saves what is left of it as a backup"
                     .into()
             }
             "shell" => "'sh NODE COMMAND' runs one command".into(),

@@ -12,7 +12,8 @@ pub const NO_TOKEN: &str =
     "this needs the cluster's token; give it with --token-file FILE, or in COTERIE_TOKEN";
 /// The message for a locked cluster whose authority is unknown.
 pub(crate) const NO_AUTHORITY: &str = "this needs the current certificate of the cluster's authority, which \
-    'ca' prints; give it with --ca-file FILE, or name the file in COTERIE_CA";
+    'ca' prints; give it with --ca-file FILE, or name the file in COTERIE_CA. 'context add --key FILE' \
+    derives it from the master key";
 
 /// How to reach a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -55,6 +55,22 @@ impl Locator {
         }
     }
 
+    /// A command line for the cluster, for a message.
+    pub fn command(&self, words: &str) -> String {
+        self.state.command(&format!("{} {words}", self.options()))
+    }
+
+    /// All options that lead to the cluster.
+    fn options(&self) -> String {
+        let mut options = self.option();
+        for (option, file) in [("token-file", &self.token_file), ("ca-file", &self.ca_file)] {
+            if let Some(file) = file {
+                options += &format!(" --{option} {}", script::word(file));
+            }
+        }
+        options
+    }
+
     /// Asks the cluster to describe itself. Later calls give the same cluster, which keeps the authorities
     /// and the addresses that it has learnt since.
     ///
@@ -125,13 +141,7 @@ impl Locator {
     }
 
     fn connect_with(&self, access: Access) -> anyhow::Result<Remote> {
-        let mut options = self.option();
-        for (option, file) in [("token-file", &self.token_file), ("ca-file", &self.ca_file)] {
-            if let Some(file) = file {
-                options += &format!(" --{option} {}", script::word(file));
-            }
-        }
-        Remote::connect(&self.state, options, self.context().map(Into::into), access)
+        Remote::connect(&self.state, self.options(), self.context().map(Into::into), access)
     }
 }
 

@@ -230,6 +230,7 @@ def security(cluster, folder):
     cluster.ask("put", "/v1/backups/latest")
     cluster.ask("put", "/v1/security/token", digest)
     cluster.token = NEW_TOKEN
+    (folder / "http-token").write_text(NEW_TOKEN)
     cluster.ask("delete", "/v1/security/token")
     cluster.ask("put", "/v1/security/rotation")
     cluster.ask("get", "/v1/users", headers={"Authorization": "Bearer wrong"}, status=401)

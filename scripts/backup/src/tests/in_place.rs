@@ -10,10 +10,14 @@ use super::overwriting::Failing;
 use super::*;
 use crate::{INDEX_GAP, InPlace, Occasion};
 
-/// A log of a cluster that can have users, with one key.
+/// A log of a current cluster, with one key.
 fn with_key(value: &[u8]) -> History {
+    of_version(crate::in_place::GENERATIONS_VERSION, value)
+}
+
+fn of_version(version: u32, value: &[u8]) -> History {
     let mut history = History::after(0);
-    let settings = Settings { version: security::VERSION, store_bytes: 16 << 20 }.encode();
+    let settings = Settings { version, store_bytes: 16 << 20 }.encode();
     history.push([&NamedCommand::header(StateMachineId(2))[..], &settings].concat().into());
     history.write(&[b"SET", b"key", value]);
     history
@@ -86,8 +90,8 @@ fn later_images_make_room_for_those_of_the_backup() {
 }
 
 #[test]
-fn a_cluster_without_an_audit_trail_must_be_upgraded_first() {
+fn a_cluster_of_release_0_3_0_must_be_upgraded_first() {
     let file = write(collect(&[History::new().disk(1, &[])], keys(OLD, 1)));
-    let mut disks = [History::new().disk(1, &[])];
+    let mut disks = [of_version(10, b"a").disk(1, &[])];
     assert!(restore(&file, &mut disks, 0).unwrap_err().to_string().contains("upgrade it first"));
 }

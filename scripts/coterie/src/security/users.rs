@@ -191,7 +191,9 @@ impl Request {
         let mut report = api::document(answer)?;
         report["name"] = name.into();
         report["folder"] = credentials.folder.to_string_lossy().into();
-        let mut text = format!("{verb} user '{name}'\n\n{}", credentials.advice());
+        let user = session.get(&path)?;
+        let advice = credentials.advice(user["rules"].as_str().unwrap_or_default());
+        let mut text = format!("{verb} user '{name}'\n\n{advice}");
         if session.get("/v1/security")?["is_locked"] == false {
             text += &format!(
                 "\nClients without a user still have full access; '{}' changes that.",

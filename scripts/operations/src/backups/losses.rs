@@ -57,8 +57,8 @@ impl Losses {
     pub(super) fn to_text(&self) -> String {
         let Losses { deleted_keys, changed_keys, returning_keys, .. } = self;
         let mut text = format!(
-            "Going back to it changes the cluster:\n  keys        {deleted_keys} are deleted, \
-             {changed_keys} get their old value, {returning_keys} come back\n"
+            "Going back to it changes the cluster:\n  keys        {deleted_keys} to delete, \
+             {changed_keys} to change back, {returning_keys} to bring back\n"
         );
         for (kind, names) in
             [("containers", &self.deleted_containers), ("services", &self.deleted_services)]
@@ -66,7 +66,7 @@ impl Losses {
             let shown = Vec::from_iter(names.iter().take(SHOWN_MAX).map(String::as_str)).join(", ");
             let more = if names.len() > SHOWN_MAX { ", ..." } else { "" };
             if !names.is_empty() {
-                text += &format!("  {kind:12}{} are deleted: {shown}{more}\n", names.len());
+                text += &format!("  {kind:12}{} to delete: {shown}{more}\n", names.len());
             }
         }
         text + "All other containers and the mesh get the settings of the backup. The users, the secrets, \

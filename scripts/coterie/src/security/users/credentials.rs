@@ -90,22 +90,26 @@ impl UserFiles {
         let _ = fs::remove_dir(&self.folder);
     }
 
-    /// How to use them.
-    pub(super) fn advice(&self) -> String {
+    /// How to use them, for a user with these rules.
+    pub(super) fn advice(&self, rules: &str) -> String {
+        let has_keys = rules.contains('~');
+        if !has_keys && !rules.contains("+@metrics") {
+            return format!("Its password and its certificate are in {}.\n", self.folder.display());
+        }
         let env = script::escaped(&self.folder.join("env").to_string_lossy());
         let mut lines = vec![format!("Try: . {env}")];
-        lines.extend(self.redis.map(|address| {
+        lines.extend(self.redis.filter(|_| has_keys).map(|address| {
             format!(
                 "redis-cli -h {} -p {} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami",
                 address.ip(),
                 address.port()
             )
         }));
-        lines.push(
+        let path = if has_keys { "v1/kv" } else { "metrics" };
+        lines.push(format!(
             "curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \
-             \"$COTERIE_URL/v1/kv\"\n"
-                .into(),
-        );
+             \"$COTERIE_URL/{path}\"\n"
+        ));
         lines.join("\n     ")
     }
 }

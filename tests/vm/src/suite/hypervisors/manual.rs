@@ -5,9 +5,10 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::program;
+use harness::{program, wait};
 
 use super::World;
+use super::guest::BOOTS_WITHIN;
 use super::lone::IMAGE;
 use super::recovery::{await_status, in_production, run};
 use super::routed::start;
@@ -21,33 +22,34 @@ const NEED_HYPERVISOR: [&str; 9] =
 /// Commands that succeed, and something that they print.
 const STEPS: &[(&str, &str)] = &[
     ("status --check", "healthy"),
-    ("doctor", ""),
+    ("doctor", "The cluster serves"),
     ("logs 3", "the address is"),
     ("sh 3 'raft status'", "term"),
     ("sh 1 'raft formats'", "enabled"),
     ("sh 1 'security status'", "locked"),
-    ("sh 1 'security refusals'", ""),
-    ("settings", "hosts"),
+    ("sh 1 'security refusals'", "reason"),
+    ("settings", "network"),
     ("user add prometheus --allow metrics", "created user"),
     ("user set shop --keys shop:* --read-keys prices:*", "changed the rights"),
+    ("user add deployer --allow containers", "coterie-deployer"),
     ("user list", "prometheus"),
     ("user remove prometheus", "removed user"),
     ("user renew shop --output shop-new", "renewed user"),
-    ("secure --undo", ""),
+    ("secure --undo", "no longer need"),
     ("secure --force", "clients now need TLS"),
     ("host-name set db.example.com", "set host name"),
-    ("host-name remove db.example.com", ""),
+    ("host-name remove db.example.com", "removed"),
     ("secret set db password.txt", "set secret"),
     ("run server.wasm --name shop --user shop --secret db", "is running"),
-    ("restart shop", ""),
+    ("restart shop", "is running"),
     ("ps", "shop"),
-    ("logs shop", ""),
+    ("logs shop", "restarted on request"),
     ("get", "shop"),
-    ("trace", ""),
     ("audit-trail", "set secret db"),
-    ("identity billing", ""),
+    ("identity billing", "spiffe://"),
     ("backup prod.backup", "wrote and verified"),
-    ("key", ""),
+    ("token retire", "only one token"),
+    ("key", "the master key is"),
     ("key public", "age1"),
     ("ca rotate", "a new authority"),
     ("ca retire", "is retired"),
@@ -63,12 +65,11 @@ const MISTAKES: &[(&str, &str)] = &[
     ("stop 1", "needs the hypervisor"),
     ("restore prod.backup", "--in-place"),
     ("upgrade --rollback", "no upgrade to roll back"),
-    ("user add shop", ""),
-    ("logs 9", ""),
-    ("remove 9", ""),
-    ("token retire", ""),
-    ("run server.wasm --name other --secret unknown", ""),
-    ("settings set memory=256", ""),
+    ("user add shop --keys * --output again", "already"),
+    ("logs 9", "has nodes 1, 2, 3"),
+    ("remove 9", "has nodes 1, 2, 3"),
+    ("run server.wasm --name other --secret unknown", "secret"),
+    ("settings set memory=256", "one of the names"),
 ];
 
 /// Day-to-day commands, common mistakes, maintenance, and the replacement of a node.
@@ -80,10 +81,19 @@ pub fn from_second_computer(world: &mut World) -> Result<()> {
             run(&site, &format!("--context prod {line}"), is_success, text)?;
         }
     }
-    try_as_advised(&site)?;
+    try_as_advised(&site, "reader --read-keys shop:*", "shop:key")?;
+    try_as_advised(&site, "scraper --allow metrics", "coterie_raft_term")?;
+    // The first long answer of a node is lost, because the path has a smaller MTU than its card.
+    wait::retry("all nodes answer", BOOTS_WITHIN, || {
+        ensure!(
+            !run(&site, "--context prod trace", true, "TRACE")?.contains("missing"),
+            "some do not"
+        );
+        Ok(())
+    })?;
     run(&site, "--context prod sh 3 poweroff", true, "")?;
     await_status(&site, "prod", "healthy", 2)?;
-    run(&site, "--context prod doctor", false, "node 3")?;
+    run(&site, "--context prod doctor", true, "start it at the hypervisor")?;
     start(&mut site, 3)?;
     run(&site, "--context prod status --wait", true, "")?;
     run(&site, "--context prod drain 3 --undo", true, "takes replicas")?;
@@ -104,14 +114,14 @@ fn move_to_second_computer(site: &Site) -> Result<()> {
     run(site, &format!("{add} --key prod/keys/master"), true, "added context").map(drop)
 }
 
-/// Runs the lines that `user add` suggests.
-fn try_as_advised(site: &Site) -> Result<()> {
-    let printed = run(site, "--context prod user add reader --keys *", true, "Try: ")?;
+/// Runs the lines that `user add` suggests. They must print this text.
+fn try_as_advised(site: &Site, user: &str, text: &str) -> Result<()> {
+    let printed = run(site, &format!("--context prod user add {user}"), true, "Try: ")?;
     let (_, lines) = printed.split_once("Try: ").context("no advice")?;
     let mut shell = Command::new("sh");
     shell.args(["-ec", lines]).current_dir(&site.folder).env("no_proxy", "*");
     let answers = site.on_laptop(|| program::run(&mut shell))?;
-    ensure!(answers.contains("reader") && answers.contains("shop:key"), "{answers}");
+    ensure!(answers.contains(text) && !answers.contains("NOPERM"), "{answers}");
     Ok(())
 }
 
@@ -138,7 +148,7 @@ pub(super) fn check_output(printed: &str, tool: &str) -> Result<()> {
         let mut has_cluster = false;
         let command = loop {
             match words.next() {
-                Some(option) if option.starts_with("--") => {
+                Some(option) if option.starts_with("--") && option != "--help" => {
                     has_cluster |= matches!(option, "--context" | "--endpoint");
                     words.next();
                 }
@@ -146,7 +156,7 @@ pub(super) fn check_output(printed: &str, tool: &str) -> Result<()> {
             }
         };
         let needs_cluster =
-            !matches!(command, "context" | "export" | "audit" | "backup" | "restore");
+            !matches!(command, "--help" | "context" | "export" | "audit" | "backup" | "restore");
         ensure!(has_cluster || !needs_cluster, "the advice '{hint}' is for another cluster");
         ensure!(!NEED_HYPERVISOR.contains(&command), "the advice '{hint}' needs the hypervisor");
     }

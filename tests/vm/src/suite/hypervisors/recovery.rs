@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::{program, wait};
 use serde_json::Value;
 
@@ -91,7 +91,7 @@ fn undo_mistakes(site: &Site) -> Result<()> {
     run(site, "--context prod sh 1 'kv set later value'", true, "")?;
     run(site, "--context prod rm web", true, "")?;
     run(site, "--context prod restore backup", false, "add --in-place")?;
-    let losses = "1 are deleted, 0 get their old value, 1 come back";
+    let losses = "1 to delete, 0 to change back, 1 to bring back";
     run(site, "--context prod restore backup --in-place", false, losses)?;
     run(site, "--context prod sh 2 'kv get later'", true, "value")?;
     let printed = run(site, "--context prod restore backup --in-place --yes --json", true, "")?;
@@ -111,7 +111,7 @@ fn undo_mistakes(site: &Site) -> Result<()> {
 /// All nodes have the same ledger, with this text in an entry.
 fn check_ledger(site: &Site, text: &str) -> Result<()> {
     let printed = run(site, "--context prod sh 3 'ledger append latest --json'", true, "")?;
-    let last = printed.parse::<Value>()?["position"].as_u64().unwrap_or(0);
+    let last = printed.parse::<Value>()?[0].as_u64().context("no position")?;
     let read = |node| {
         let entry =
             |at| run(site, &format!("--context prod sh {node} 'ledger get {at}'"), true, "");
