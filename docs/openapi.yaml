@@ -1376,7 +1376,8 @@ components:
   schemas:
     Console:
       description: >-
-        `may_write` says whether the request had the token, and `has_token` whether the node has one.
+        `may_write` says whether the request had a credential, `is_token` whether that was the cluster's token, and
+        `has_token` whether the node has one.
       type: object
       required: [node, cluster, http, may_write, has_token, nodes]
       properties:
@@ -1386,6 +1387,7 @@ components:
         is_routed: {type: boolean}
         may_write: {type: boolean}
         user: {type: string}
+        is_token: {type: boolean}
         is_locked: {type: boolean}
         has_token: {type: boolean}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeUrl"}}

@@ -67,6 +67,35 @@ pub struct Replayed {
 }
 
 impl Replayed {
+    /// The last entry that the state includes.
+    pub fn reached(&self) -> LogEnd {
+        LogEnd { term: self.term, index: self.state.index() }
+    }
+
+    /// The state that the cluster had last, and the one of the `disks` that has it. They are given with the
+    /// ends of their logs. A log with a damaged entry counts only up to that entry.
+    ///
+    /// # Errors
+    /// If `replay` fails for a disk that may have that state.
+    pub fn newest<K: Copy>(
+        mut disks: Vec<(K, LogEnd)>,
+        mut replay: impl FnMut(K) -> anyhow::Result<Replayed>,
+    ) -> anyhow::Result<Option<(K, Replayed)>> {
+        disks.sort_by_key(|(_, end)| end.rank());
+        let mut best: Option<(K, Replayed)> = None;
+        for (disk, end) in disks.into_iter().rev() {
+            let is_better =
+                |end: LogEnd| best.as_ref().is_none_or(|it| end.rank() > it.1.reached().rank());
+            if is_better(end) {
+                let replayed = replay(disk)?;
+                if is_better(replayed.reached()) {
+                    best = Some((disk, replayed));
+                }
+            }
+        }
+        Ok(best)
+    }
+
     /// The members as of the state; none if the log has never named them.
     pub fn members(&self) -> Vec<NodeId> {
         Configuration::decode(&self.members).map(|it| it.members().collect()).unwrap_or_default()

@@ -5,12 +5,14 @@
 //! starts. The members then shut out any other machine with one of their numbers. Nothing is remembered
 //! between attempts: the disk with the cluster's latest state is written last, so a second attempt finds it.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 
 use anyhow::{Context, ensure};
 use base::{ClusterId, LogIndex, NodeId, Term};
 use node::admission::{PeerProgress, first_start_of_next_generation};
-use store::{Partition, SnapshotMeta};
+use serde::{Deserialize, Serialize};
+use store::{Partition, SnapshotMeta, Table};
 
 use crate::device::{Device, Sparse};
 use crate::disk::{self, LogEnd, NodeDisk, Replayed};
@@ -35,6 +37,30 @@ pub struct InPlace<'a> {
     pub occasion: &'a Occasion,
     /// See [`INDEX_GAP`](crate::INDEX_GAP).
     pub index_gap: u64,
+    /// The latest restore that is known. The disks may be older, if they were rolled back since.
+    pub after: Beginning,
+}
+
+/// Where a restore lets the cluster begin.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Beginning {
+    /// The index after which the log goes on.
+    pub index: u64,
+    /// The number of the first start.
+    pub start: u32,
+}
+
+/// What [`Backup::write_in_place`] will write.
+pub struct Plan {
+    /// The last entry of the state that is overwritten.
+    pub present: LogEnd,
+    /// Where the cluster will begin.
+    pub beginning: Beginning,
+    meta: SnapshotMeta,
+    /// The notes of the disk that has the present state.
+    model: PeerProgress,
+    /// The members in the order of writing, with the indices of the images that each gets.
+    disks: Vec<(NodeId, Found, Vec<usize>)>,
 }
 
 /// What a disk has before it is written.
@@ -81,74 +107,109 @@ impl<R: Read + Seek> Backup<R> {
         Ok(())
     }
 
-    /// Writes the disks of all members, which do not use them, and reads them back. Blank disks are
-    /// formatted. Returns the index after which the log goes on.
+    /// Prepares to overwrite the disks of all members, which do not use them. This only formats blank disks.
     ///
     /// # Errors
     /// If the disk of a member is missing, is too small or fails.
-    pub fn restore_in_place<D: Device>(
+    pub fn plan_in_place<D: Device>(
         &mut self,
-        InPlace { cluster, occasion, index_gap }: InPlace<'_>,
-        disks: &mut [(NodeId, D)],
-    ) -> anyhow::Result<LogIndex> {
-        let name = |id: NodeId| format!("the disk of node {id}");
+        InPlace { cluster, occasion, index_gap, after }: InPlace<'_>,
+        disks: &mut BTreeMap<NodeId, D>,
+    ) -> anyhow::Result<Plan> {
         format_blank(cluster, disks)?;
-        let mut found = Vec::new();
-        for (id, device) in disks.iter_mut() {
-            let disk = NodeDisk::open(&*device, cluster, *id).and_then(|disk| Found::on(&disk));
-            found.push((disk.with_context(|| name(*id))?, *id, device));
-        }
-        found.sort_by_key(|(disk, ..)| disk.end.rank());
-        let (latest, id, device) = found.last().context("there are no nodes")?;
-        let model = latest.notes.clone();
-        let present = NodeDisk::open(&**device, cluster, *id)?
-            .replay(None, MEMORY_BYTES)
-            .with_context(|| name(*id))?;
+        let open = |id| NodeDisk::open(&disks[&id], cluster, id);
+        let find = |id: &NodeId| {
+            Ok((*id, open(*id).and_then(|it| Found::on(&it)).with_context(|| name(*id))?))
+        };
+        let mut found = disks.keys().map(find).collect::<anyhow::Result<Vec<_>>>()?;
+        let ends = found.iter().map(|(id, disk)| (*id, disk.end)).collect();
+        let replay = |id| open(id)?.replay(None, MEMORY_BYTES).with_context(|| name(id));
+        let (latest, present) = Replayed::newest(ends, replay)?.context("there are no nodes")?;
         self.check_in_place(&present.state)?;
-        let all = || found.iter().map(|(disk, ..)| disk);
-        let members = members_of(&present, found.iter().map(|(_, id, _)| *id).collect())?;
-        let last = all().map(|it| it.end.index).fold(self.state.index(), Ord::max);
+        found.sort_by_key(|(id, disk)| (*id == latest, disk.end.rank()));
+        let all = || found.iter().map(|(_, disk)| disk);
+        let model = all().next_back().map(|it| it.notes.clone()).unwrap_or_default();
+        let members = members_of(&present, disks.keys().copied().collect())?;
+        let last =
+            all().map(|it| it.end.index).fold(self.state.index(), Ord::max).0.max(after.index);
         let meta = SnapshotMeta {
-            index: LogIndex((last.0 / index_gap + 2) * index_gap),
+            index: LogIndex((last / index_gap + 2) * index_gap),
             term: Term(all().map(|it| it.latest_term.0).fold(self.manifest.term, Ord::max) + 1),
             configuration: configuration(&present, &members).into(),
         };
-        let start = first_start_of_next_generation(all().map(|it| it.start).max().unwrap_or(0))
-            .context("the disks were overwritten too often; restore into a new cluster")?;
+        let start = first_start_of_next_generation(
+            all().map(|it| it.start).fold(after.start.into(), u64::max),
+        )
+        .context("the disks were overwritten too often; restore into a new cluster")?;
         self.state.succeed(&present.state, meta.index, occasion)?;
-        found.retain(|(_, id, _)| members.contains(id));
-        let room = |(disk, _, device): &(Found, _, &mut D)| {
-            Ok(Images::open(&mut Sparse::new(device.sectors()), &disk.images)?.room())
+        found.retain(|(id, _)| members.contains(id));
+        let room = |(id, disk): &(NodeId, Found)| {
+            Ok(Images::open(&mut Sparse::new(disks[id].sectors()), &disk.images)?.room())
         };
         let shares =
             self.share_images(&found.iter().map(room).collect::<anyhow::Result<Vec<_>>>()?)?;
-        for ((disk, id, device), share) in found.into_iter().zip(shares) {
+        let disks =
+            found.into_iter().zip(shares).map(|((id, disk), share)| (id, disk, share)).collect();
+        let beginning = Beginning { index: meta.index.0, start };
+        Ok(Plan { present: present.reached(), beginning, meta, model, disks })
+    }
+
+    /// Writes the disks for which the plan was made, and reads them back.
+    ///
+    /// # Errors
+    /// If a disk is missing or fails.
+    pub fn write_in_place<D: Device>(
+        &mut self,
+        plan: Plan,
+        disks: &mut BTreeMap<NodeId, D>,
+    ) -> anyhow::Result<()> {
+        let mut members = Vec::from_iter(plan.disks.iter().map(|(id, ..)| *id));
+        members.sort_unstable();
+        let start = plan.beginning.start;
+        for (id, disk, share) in plan.disks {
+            let device = disks.get_mut(&id).with_context(|| name(id))?;
             let peers = Vec::from_iter(members.iter().copied().filter(|peer| *peer != id));
-            let notes = disk.notes.of_generation(start, &peers, &model).encode();
+            let notes = disk.notes.of_generation(start, &peers, &plan.model).encode();
             // The notes come last, because they let a rejected disk vote again.
             self.write_images(device, &disk.images, &share)
-                .and_then(|()| self.write_state(device, disk.log.clone(), &meta))
+                .and_then(|()| self.write_state(device, disk.log.clone(), &plan.meta))
                 .and_then(|()| Log::open(device, disk.log)?.renumber(start.into(), notes))
                 .with_context(|| name(id))?;
         }
-        Ok(meta.index)
+        Ok(())
     }
 }
 
+fn name(id: NodeId) -> String {
+    format!("the disk of node {id}")
+}
+
 /// Formats the disks that are blank, with a ledger if any other disk has one.
-fn format_blank<D: Device>(cluster: ClusterId, disks: &mut [(NodeId, D)]) -> anyhow::Result<()> {
+fn format_blank<D: Device>(
+    cluster: ClusterId,
+    disks: &mut BTreeMap<NodeId, D>,
+) -> anyhow::Result<()> {
     let has_ledger =
-        disks.iter().any(|(_, it)| NodeDisk::open_any(it).is_ok_and(|it| it.has_ledger()));
+        disks.values().any(|it| NodeDisk::open_any(it).is_ok_and(|it| it.has_ledger()));
     for (id, device) in disks {
         if disk::front_of(device)?.iter().all(|byte| *byte == 0) {
             let shape =
                 Shape { nodes: 1, disk_sectors: device.sectors(), has_ledger, has_images: true };
-            shape
-                .format(device, (cluster, *id))
-                .with_context(|| format!("the disk of node {id}"))?;
+            let mut formatted = Sparse::new(device.sectors());
+            shape.format(&mut formatted, (cluster, *id))?;
+            copy_front_last(&formatted, device).with_context(|| name(*id))?;
         }
     }
     Ok(())
+}
+
+/// Until the last write, the target still counts as blank. So an interrupted copy is simply repeated.
+fn copy_front_last(source: &Sparse, target: &mut dyn Device) -> anyhow::Result<()> {
+    let rest = Vec::from_iter(source.written.range(Table::FRONT_SECTORS..));
+    for run in rest.chunk_by(|one, next| one.0 + 1 == *next.0) {
+        target.write(*run[0].0, &Vec::from_iter(run.iter().flat_map(|(_, bytes)| **bytes)))?;
+    }
+    Ok(target.write(0, &disk::front_of(source)?)?)
 }
 
 /// The members of the cluster, which must all be among the nodes whose disks are at hand.

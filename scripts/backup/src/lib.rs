@@ -42,7 +42,7 @@ pub use disk::{LastVote, LogEnd, NodeDisk, Replayed};
 pub use envelope::{ENVELOPE_MAGIC, OtherKey, Sealed, hash_of, seal, seal_for, unseal};
 pub use file::Backup;
 pub use founding::{NewCluster, Shape};
-pub use in_place::InPlace;
+pub use in_place::{Beginning, InPlace, Plan};
 pub use keys::Keys;
 pub use manifest::{Contents, INDEX_GAP, ImageSummary, LedgerSummary, Link, Manifest};
 pub use master_key::{MasterKey, PublicKey};

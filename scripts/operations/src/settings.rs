@@ -144,7 +144,13 @@ pub fn change(
         UsageError("each node needs an address of its own; name one node with --node".into())
     );
     let _lock = cluster.lock()?;
-    let changed = apply(options.for_cluster(cluster), &nodes, changes)?;
+    let restarts = options.for_cluster(cluster);
+    let changed = apply(restarts, &nodes, changes)?;
+    for node in &changed {
+        if let Some(problem) = restarts.readiness.problem(*node) {
+            eprintln!("warning: the new settings stay, although {problem}");
+        }
+    }
     let text = match changed.is_empty() {
         true => "the nodes have these settings already".into(),
         false => format!("changed the settings of {}", membership::names(changed.iter().copied())),
@@ -222,11 +228,16 @@ fn apply(restarts: Restarts<'_>, nodes: &[u16], changes: &Changes) -> anyhow::Re
     for node in nodes.iter().copied() {
         let stored = Stored::of(cluster, node)?;
         let words = stored.with(changes).with_context(|| format!("node {node}"))?;
-        if words != stored.confirmed || stored.is_on_trial {
+        if words != stored.confirmed || stored.is_on_trial || stored.is_trial_next {
             let network =
                 parse(&words).get("network").or(parse(&stored.given).get("network")).copied();
             let new =
                 network.and_then(fixed_address).map(|it| SocketAddr::from((it, node::HTTP_PORT)));
+            if let Some(other) =
+                cluster.nodes().find(|it| *it != node && Some(cluster.http(*it)) == new)
+            {
+                anyhow::bail!("node {other} has the address {} already", cluster.http(other).ip());
+            }
             let addresses = new.into_iter().chain([cluster.http(node)]).collect();
             trials.insert(node, Trial { restarts, node, words, addresses });
         }
@@ -256,7 +267,8 @@ impl Trial<'_> {
             &format!("settings/try?seconds={seconds}"),
             self.words.as_bytes(),
         )?;
-        cluster.restart(node)?;
+        // Otherwise the node would try these settings at some later start.
+        cluster.restart(node).inspect_err(|_| self.withdraw())?;
         let waited = self.restarts.wait(node, before, &mut || match self.glance() {
             Some(it) if it.is_trial_next => Ok(false),
             Some(it) if !it.is_on_trial => anyhow::bail!("it has restarted once more"),
@@ -268,12 +280,23 @@ impl Trial<'_> {
         interrupt::check()
             .with_context(|| format!("node {node} returns to its earlier settings by itself"))?;
         let failure = format!("the new settings do not work for node {node}: {error:#}");
-        Err(match self.fall_back(before) {
-            Ok(()) => anyhow!("{failure}\nIt has its earlier settings again"),
-            Err(error) => anyhow!(
+        match self.fall_back(before).and_then(|()| Stored::of(cluster, node)) {
+            // Only the reply to the confirmation was lost.
+            Ok(stored) if stored.confirmed == self.words => cluster.record_addresses(),
+            Ok(_) => Err(anyhow!("{failure}\nIt has its earlier settings again")),
+            Err(error) => Err(anyhow!(
                 "{failure}\nReset its machine; it then has its earlier settings ({error:#})"
-            ),
-        })
+            )),
+        }
+    }
+
+    /// Confirms the settings with which the node runs, unless these are on trial themselves.
+    fn withdraw(&self) {
+        let cluster = self.restarts.readiness.cluster;
+        if Stored::of(cluster, self.node).is_ok_and(|it| !it.is_on_trial) {
+            // The caller reports that the node is out of reach.
+            let _ = machine::post::<Value>(cluster, self.node, "settings/confirm", &[]);
+        }
     }
 
     /// The settings of the node, if it answers.

@@ -283,7 +283,10 @@ fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
         error_code.unwrap_or(0),
         frame.stack_pointer.as_u64(),
     );
-    power::report_failure(&format_args!("exception {vector} ({}) at {place:#x}", exception_name(vector)));
+    power::report_failure(&format_args!(
+        "exception {vector} ({}) at {place:#x}",
+        exception_name(vector)
+    ));
     power::exit(Exit::Exception)
 }
 

@@ -143,7 +143,9 @@ fn sample(now: Instant, place: u64) {
     if SAMPLES.fetch_add(1, SeqCst) >= SAMPLES_MAX {
         // Errors are ignored: there is nobody to report them to.
         let _ = writeln!(Everywhere, "\ncoterie: fatal: the node hangs at {place:#x}: restarting");
-        power::report_failure(&format_args!("the node hung at {place:#x}, and the watchdog restarted it"));
+        power::report_failure(&format_args!(
+            "the node hung at {place:#x}, and the watchdog restarted it"
+        ));
         power::reset();
     }
 }

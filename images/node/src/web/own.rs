@@ -34,6 +34,7 @@ pub(super) fn console(caller: &Caller, way: Way, view: &View<'_>) -> Response {
         .with("is_routed", view.routes.is_some())
         .with("may_write", !caller.is_anonymous())
         .with("user", Value::text(caller.name()))
+        .with("is_token", view.security.policy.is_of_token(caller.grant.login))
         .with("is_locked", view.security.policy.is_locked())
         .with("has_token", access.token.is_some())
         .with("nodes", nodes);

@@ -8,7 +8,7 @@ use security::{Action, Change};
 
 use super::overwriting::Failing;
 use super::*;
-use crate::{INDEX_GAP, InPlace, Occasion};
+use crate::{Beginning, INDEX_GAP, InPlace, Occasion};
 
 /// A log of a current cluster, with one key.
 fn with_key(value: &[u8]) -> History {
@@ -29,12 +29,48 @@ fn change(history: &mut History, action: Action) {
 }
 
 fn restore(file: &[u8], disks: &mut [Sparse], writes: usize) -> anyhow::Result<LogIndex> {
+    restore_after(Beginning::default(), file, disks, writes).map(|it| LogIndex(it.index))
+}
+
+fn restore_after(
+    after: Beginning,
+    file: &[u8],
+    disks: &mut [Sparse],
+    writes: usize,
+) -> anyhow::Result<Beginning> {
     let left = Cell::new(writes);
-    let mut failing =
-        Vec::from_iter((1..).zip(disks).map(|(node, it)| (id(node), Failing(it, &left))));
+    let mut failing = (1..).zip(disks).map(|(node, it)| (id(node), Failing(it, &left))).collect();
     let occasion = &Occasion { actor: "admin".into(), text: "restore".into(), unix_ms: 5 };
-    open(file)?
-        .restore_in_place(InPlace { cluster: OLD, occasion, index_gap: INDEX_GAP }, &mut failing)
+    let mut backup = open(file)?;
+    let place = InPlace { cluster: OLD, occasion, index_gap: INDEX_GAP, after };
+    let plan = backup.plan_in_place(place, &mut failing)?;
+    let beginning = plan.beginning;
+    backup.write_in_place(plan, &mut failing).map(|()| beginning)
+}
+
+#[test]
+fn a_damaged_entry_on_one_disk_brings_no_user_back() {
+    let mut history = with_key(b"a");
+    change(&mut history, Action::SetUser { name: "thief".into(), rules: Vec::new() });
+    let file = write(collect(&[history.disk(1, &[])], keys(OLD, 1)));
+    history.write(&[b"SET", b"key", b"#2nd#"]);
+    change(&mut history, Action::DeleteUsers(vec!["thief".into()]));
+    for damaged in 0..3 {
+        let mut disks = [1, 2, 3].map(|node| history.disk(node, &[]));
+        corrupt(&mut disks[damaged], b"#2nd#");
+        restore(&file, &mut disks, usize::MAX).unwrap();
+        let state = replay(&disks[0], OLD, None).unwrap().state;
+        assert!(state.security().policy.named("thief").is_none(), "{damaged}");
+    }
+}
+
+#[test]
+fn disks_from_before_an_earlier_restore_begin_later_than_that_did() {
+    let disks = [with_key(b"a").disk(1, &[])];
+    let file = write(collect(&disks, keys(OLD, 1)));
+    let first = restore_after(Beginning::default(), &file, &mut disks.clone(), usize::MAX).unwrap();
+    let second = restore_after(first, &file, &mut disks.clone(), usize::MAX).unwrap();
+    assert!(second.index > first.index + INDEX_GAP && second.start > first.start, "{second:?}");
 }
 
 #[test]
@@ -49,11 +85,8 @@ fn the_data_comes_back_and_a_deleted_user_does_not_wherever_it_is_interrupted() 
     change(&mut history, Action::DeleteUsers(vec!["thief".into()]));
     let blank = Sparse::new(behind.sectors);
     let before = [history.disk(1, &[]), blank, behind];
-    // A disk is only blank on the operator's own computer, where formatting is not interrupted halfway.
-    let mut formatted = before.clone();
-    shape(1, 64).format(&mut formatted[1], (OLD, id(2))).unwrap();
     for writes in (0..).step_by(3) {
-        let mut disks = if writes == 0 { before.clone() } else { formatted.clone() };
+        let mut disks = before.clone();
         let is_finished = restore(&file, &mut disks, writes).is_ok();
         let index =
             restore(&file, &mut disks, usize::MAX).unwrap_or_else(|it| panic!("{writes}: {it:#}"));

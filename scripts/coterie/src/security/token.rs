@@ -17,6 +17,9 @@ const PENDING: &str = "http-token.new";
 pub(crate) struct Request {
     /// show (default), to see whether a rotation is in progress; rotate; or retire
     action: Option<Action>,
+    /// For 'rotate' during a rotation: revoke the newer token at once, for example because it is lost
+    #[arg(long)]
+    force: bool,
     /// Print the result as JSON
     #[arg(long = "json")]
     is_json: bool,
@@ -26,7 +29,7 @@ impl Request {
     pub(super) fn run(&self, session: &Session) -> anyhow::Result<()> {
         let outcome = match self.action.unwrap_or(Action::Show) {
             Action::Show => show(session)?,
-            Action::Rotate => rotate(session)?,
+            Action::Rotate => rotate(session, self.force)?,
             Action::Retire => retire(session)?,
         };
         outcome.print(self.is_json)
@@ -45,26 +48,25 @@ fn show(session: &Session) -> anyhow::Result<Outcome> {
     Ok(Outcome::new(json!({ "is_rotating": is_rotating }), text))
 }
 
-fn rotate(session: &Session) -> anyhow::Result<Outcome> {
+fn rotate(session: &Session, force: bool) -> anyhow::Result<Outcome> {
     let cluster = session.cluster();
     let _lock = cluster.lock()?;
+    ensure!(
+        force || session.get("/v1/security")?["is_token_rotating"] != true,
+        "a rotation is in progress; finish it with '{}'. If its new token is lost or has leaked, \
+         add --force, which revokes that token at once",
+        session.command("token retire")
+    );
     let token = hex::encode(keys::new_secret()?);
-    // A second rotation retires the token of the first, so the new one must be safe before the cluster has
-    // it.
+    // The new token must be safe before the cluster has it.
     let pending = cluster.folder().join(PENDING);
     file::replace(&pending, format!("{token}\n").as_bytes(), file::PRIVATE)?;
     let hash = Digest::of(token.as_bytes()).to_string();
     let unknown =
         || format!("if the cluster has taken the new token, that is in {}", pending.display());
-    let report =
-        api::document(session.send("PUT", TOKEN, &[], hash.as_bytes()).with_context(unknown)?);
-    let path = if report.is_ok() {
-        cluster.store_token(&token).with_context(unknown)?
-    } else {
-        pending.clone()
-    };
+    let mut report = session.change("PUT", TOKEN, hash.as_bytes()).with_context(unknown)?;
+    let path = cluster.store_token(&token).with_context(unknown)?;
     file::remove_if_present(&pending)?;
-    let mut report = report?;
     report["file"] = json!(path.to_string_lossy());
     let text = format!(
         "the new token is in {}; replace your copies of the old one with it.\nThe old token is still valid. \

@@ -38,6 +38,11 @@ pub(crate) fn join(running: &Remote, request: &Request) -> anyhow::Result<()> {
 fn plan<'a>(running: &'a Remote, folder: &Path, request: &'a Request) -> anyhow::Result<Plan<'a>> {
     let mut cluster = running.description().clone();
     let token = running.credentials().token.context(access::NO_TOKEN)?;
+    // A new node would take any other password for a token that cannot be revoked.
+    ensure!(
+        api::document(api::ask(running, "/v1/console", None)?)?["is_token"] != false,
+        "new nodes need the cluster's token, and not the password of a user; name its file with --token-file"
+    );
     let members = running.hosts()?;
     let number =
         |path: PathBuf| path.file_name()?.to_str()?.strip_prefix("node-")?.parse::<u8>().ok();

@@ -1,36 +1,25 @@
 //! `restore --in-place` and `recover --in-place`: overwrite the disks of all members of a cluster.
-//!
-//! All nodes stop using their disks before the first one is written, and none restarts until all are. What
-//! the newest disk has is saved as a backup first. The same command finishes what an interrupted one has
-//! begun.
 
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stdin, stdout};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 use api::cluster::SHELL_TIMEOUT;
-use api::description::node_id;
 use api::transport::Reply;
-use api::{Cluster, activity, client, master_key, status};
-use backup::{INDEX_GAP, InPlace, LogEnd, MasterKey, Occasion, State};
+use api::{Cluster, client, master_key, status};
+use backup::{Manifest, MasterKey, Occasion, State};
 use base::LogIndex;
-use hostkit::progress::Progress;
-use hostkit::{clock, file, interrupt, script, text};
+use hostkit::{clock, script, text};
 use serde_json::{Value, json};
 
 use super::comparing::{self, Keys};
-use super::files::{self, Opened};
+use super::files::Opened;
 use super::losses::Losses;
 use super::remains::{self, Remains};
+use super::rewriting::{self, Present};
 use super::survey::{self, Survey};
 use super::{Output, Source, Verified, collecting, encryption, restoring, resuming, summary};
 use crate::{Target, report};
-
-/// In the cluster's folder: the backups of what was overwritten.
-const OVERWRITTEN: &str = "overwritten";
-const UNFINISHED: &str = "the disks are not all written, and the cluster does not serve; repeat the command \
-    before any node restarts";
 
 /// Whether the user wants the disks to be overwritten.
 #[derive(Clone, Copy, Debug)]
@@ -85,11 +74,16 @@ pub fn restore_in_place(
     let Verified { mut backup, key } =
         source.open(cluster.folder().state_dir(), cluster.master_key()?)?;
     ensure!(key.is_some() || !backup.state().is_confidential(), restoring::NOT_SIGNED);
-    let examine = |present: &State| {
-        backup.check_in_place(present)?;
-        anyhow::Ok((Losses::of(present, backup.state()), own_key(cluster, present, source.key)?))
+    let serves = remains::serves(cluster);
+    let examine = |state: &State| {
+        backup.check_in_place(state)?;
+        let key = own_key(cluster, state, source.key)?;
+        anyhow::Ok((
+            Losses::of(state, backup.state()),
+            Present { index: state.index(), serves, key },
+        ))
     };
-    let (losses, key) = match remains::serves(cluster) {
+    let (losses, present) = match serves {
         true => examine(&collecting::committed_state(cluster)?.replayed.state)?,
         false => examine(Survey::of(Remains::of_cluster(cluster)?, None)?.backup.state())?,
     };
@@ -102,7 +96,7 @@ pub fn restore_in_place(
     let json = json!({ "dry_run": consent.is_dry_run, "backup": summary, "losses": losses });
     let preview = Output { json, text };
     if consent.ask(cluster, &preview)? {
-        let Output { json, text } = overwrite(cluster, Some(&mut backup), key, preview.json)?;
+        let Output { json, text } = overwrite(cluster, Some(&mut backup), present, preview.json)?;
         let text = format!("\nrestored and verified {}\n{text}", source.path.display());
         Output { json, text }.print(consent.is_json)?;
     }
@@ -117,14 +111,17 @@ pub(super) fn recover(
 ) -> anyhow::Result<()> {
     let _lock = cluster.lock()?;
     cluster.check_no_upgrade("recover in place")?;
-    remains::check_not_serving(cluster)?;
+    if !rewriting::is_unfinished(cluster) {
+        remains::check_not_serving(cluster)?;
+    }
     let survey = Survey::of(Remains::of_cluster(cluster)?, None)?;
     survey.backup.check_in_place(survey.backup.state())?;
     let key = own_key(cluster, survey.backup.state(), key)?;
+    let present = Present { index: survey.end.index, serves: false, key };
     let preview = Output { json: survey.to_json(consent.is_dry_run), text: survey.to_text() };
     drop(survey);
     if consent.ask(cluster, &preview)? {
-        let Output { json, text } = overwrite(cluster, None, key, preview.json)?;
+        let Output { json, text } = overwrite(cluster, None, present, preview.json)?;
         let text =
             format!("\nrecovered and verified cluster '{}'\n{text}", cluster.description().name);
         Output { json, text }.print(consent.is_json)?;
@@ -152,55 +149,32 @@ fn own_key(
 /// Writes a backup to all disks, or else what the newest of them has. Adds the result to `json`.
 fn overwrite(
     cluster: &dyn Cluster,
-    backup: Option<&mut Opened>,
-    key: Option<MasterKey>,
+    mut backup: Option<&mut Opened>,
+    present: Present,
     mut json: Value,
 ) -> anyhow::Result<Output> {
-    let actor = user(cluster);
-    let running = Vec::from_iter(cluster.nodes().filter(|node| cluster.is_running(*node)));
-    interrupt::watch()?;
-    let mut seized = cluster.seize_disks()?;
-    let (mut present, kept) = save_present(cluster, key).inspect_err(|_| {
-        // No disk was written, so the cluster can go on as it was.
-        running.iter().for_each(|node| drop(cluster.restart(*node)));
-    })?;
-    let entries = ledger_entries(cluster);
-    let text = match &backup {
-        Some(backup) => {
-            let manifest = backup.manifest();
-            format!(
-                "restore the backup of cluster {} from {}",
-                manifest.cluster,
-                text::date_of_seconds(manifest.created)
-            )
-        }
-        None => "recover from the newest disk".into(),
-    };
-    let occasion = &Occasion { actor, text, unix_ms: clock::since_1970().as_millis() as u64 };
-    let backup = backup.unwrap_or(&mut present.backup);
-    activity::announce("writing the disks");
-    let mut disks = Vec::new();
-    for (node, disk) in &mut seized {
-        disks.push((node_id(*node)?, &mut **disk));
-    }
-    let place =
-        InPlace { cluster: cluster.description().cluster_id()?, occasion, index_gap: INDEX_GAP };
-    let index = backup.restore_in_place(place, &mut disks).context(UNFINISHED)?;
-    drop(seized);
-    resuming::resume(cluster, &entries).context("all disks are written")?;
+    let text = backup.as_ref().map_or("recover from the newest disk".into(), |backup| {
+        let Manifest { cluster, created, .. } = backup.manifest();
+        format!("restore the backup of cluster {cluster} from {}", text::date_of_seconds(*created))
+    });
+    let unix_ms = clock::since_1970().as_millis() as u64;
+    let occasion = &Occasion { actor: user(cluster), text, unix_ms };
+    let mut written = rewriting::rewrite(cluster, backup.as_deref_mut(), present, occasion)?;
+    resuming::resume(cluster, &written.entries).context("all disks are written")?;
     let warnings = Vec::from_iter(
-        append_to_ledger(cluster, occasion, index)
+        append_to_ledger(cluster, occasion, written.index)
             .err()
             .map(|error| format!("the ledger has no record of this: {error:#}")),
     );
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    comparing::compare_data(cluster, backup, index, Keys::Skipped)
+    let backup = backup.unwrap_or(&mut written.overwritten.backup);
+    comparing::compare_data(cluster, backup, written.index, Keys::Skipped)
         .context("the cluster runs, but is not verified")?;
     let nodes = status::of(cluster);
     json["cluster"] = report::to_json(cluster, &nodes);
-    json["overwritten"] = json!(kept.as_deref().map(Path::to_string_lossy));
+    json["overwritten"] = json!(written.kept.as_deref().map(Path::to_string_lossy));
     json["warnings"] = json!(warnings);
-    let note = kept.map(|it| {
+    let note = written.kept.map(|it| {
         format!(
             "\nThe data from before is in the backup {}. Delete it when you no longer need it.\n",
             script::word(&it)
@@ -214,39 +188,6 @@ fn user(cluster: &dyn Cluster) -> String {
     let name =
         |node| Some(client::page(cluster, node, "/v1/console").ok()?["user"].as_str()?.to_owned());
     cluster.nodes().find_map(name).unwrap_or_else(|| "admin".into())
-}
-
-/// Saves what the seized disks have. Returns that, and the file with what the cluster had last, if this
-/// computer has one.
-fn save_present(
-    cluster: &dyn Cluster,
-    key: Option<MasterKey>,
-) -> anyhow::Result<(Survey, Option<PathBuf>)> {
-    let survey = Survey::of(Remains::of_cluster(cluster)?, None)?;
-    let folder = cluster.folder().join(OVERWRITTEN);
-    file::create_private_folder(&folder)?;
-    let LogEnd { term, index } = survey.end;
-    let path = folder.join(format!("{index}-{term}.backup"));
-    // An earlier attempt has saved it, and may have removed images since.
-    if !survey.end.is_rewritten() && !path.exists() {
-        let draft = files::draft(&path)?;
-        survey.save(cluster.folder().state_dir(), key, &draft, &path)?;
-        draft.publish()?;
-    }
-    let all = std::fs::read_dir(&folder)?.flatten();
-    let latest =
-        all.max_by_key(|it| it.metadata().and_then(|it| it.modified()).ok()).map(|it| it.path());
-    Ok((survey, path.exists().then_some(path).or(latest)))
-}
-
-/// The number of the ledger's last entry on each disk.
-fn ledger_entries(cluster: &dyn Cluster) -> BTreeMap<u16, u64> {
-    let mut progress = Progress::new();
-    let last = |node| {
-        let ranges = cluster.stored_entries(node, &mut progress).ranges;
-        (node, ranges.iter().map(|it| it.end.saturating_sub(1)).max().unwrap_or(0))
-    };
-    cluster.nodes().filter(|node| cluster.description().has_key(*node)).map(last).collect()
 }
 
 fn append_to_ledger(

@@ -15,6 +15,7 @@ mod remains;
 mod replacing;
 mod restoring;
 mod resuming;
+mod rewriting;
 mod settings;
 mod summary;
 mod survey;

@@ -53,7 +53,7 @@ fn wait(
     while let Some(node) = nodes.iter().copied().find(|node| !is_done(*node)) {
         ensure!(
             progress.elapsed() < READY_TIMEOUT,
-            "node {node} has failed {what}; see '{}', and restart the machines that do not serve",
+            "node {node} has failed {what}; see '{}', and repeat the command when its machine runs",
             cluster.command("status")
         );
         cluster.look_for(node, &[]);

@@ -33,7 +33,7 @@ pub(super) const NOTHING_CHANGED: &str = "\nNothing was changed.\n";
 pub(super) struct Survey {
     /// The node from whose disk the state is.
     node: u16,
-    /// The end of that node's log.
+    /// The last entry that the state includes.
     pub(super) end: LogEnd,
     pub(super) backup: Opened,
     /// The temporary file of `backup`, in clear.
@@ -54,12 +54,18 @@ impl Survey {
     pub(super) fn of(mut remains: Remains, from: Option<u16>) -> anyhow::Result<Survey> {
         let end_of = |node: &u16| (*node, open(&remains, *node).and_then(|disk| disk.log_end()));
         let ends = BTreeMap::from_iter(remains.survivors.keys().map(end_of));
-        let node = from.map_or_else(|| newest(&ends), Ok)?;
-        let disk = open(&remains, node).with_context(|| unusable(node))?;
-        let replayed = collecting::replay(&disk, None).with_context(|| unusable(node))?;
+        let replay = |node| {
+            let replayed = open(&remains, node).and_then(|disk| collecting::replay(&disk, None));
+            replayed.with_context(|| unusable(node))
+        };
+        let (node, replayed) = match from {
+            Some(node) => (node, replay(node)?),
+            None => newest(&ends, replay)?,
+        };
+        let disk = open(&remains, node)?;
         let mut caveats = Caveats::of_log(&remains, node, &replayed);
         caveats.compare(&remains, node, &replayed, &ends);
-        let (is_truncated, end) = (disk.is_truncated(), replayed.end);
+        let (is_truncated, end) = (disk.is_truncated(), replayed.reached());
         let origin = remains.origin(&replayed, disk.sectors())?;
         let mut collection = Collection::new(origin, &remains.folder, replayed)?;
         if is_truncated {
@@ -143,10 +149,13 @@ fn open(remains: &Remains, node: u16) -> anyhow::Result<NodeDisk<'_>> {
     NodeDisk::open(&**disk, remains.cluster, node_id(node)?)
 }
 
-/// The node whose log is the most recent, as in an election.
-fn newest(ends: &BTreeMap<u16, anyhow::Result<LogEnd>>) -> anyhow::Result<u16> {
-    let readable = ends.iter().filter_map(|(node, end)| Some((*end.as_ref().ok()?, *node)));
-    readable.max_by_key(|(end, _)| end.rank()).map(|(_, node)| node).with_context(|| {
+/// The node whose intact log is the most recent, as in an election, and its state.
+fn newest(
+    ends: &BTreeMap<u16, anyhow::Result<LogEnd>>,
+    replay: impl FnMut(u16) -> anyhow::Result<Replayed>,
+) -> anyhow::Result<(u16, Replayed)> {
+    let readable = ends.iter().filter_map(|(node, end)| Some((*node, *end.as_ref().ok()?)));
+    Replayed::newest(readable.collect(), replay)?.with_context(|| {
         let failure = |(node, end): (&u16, &anyhow::Result<LogEnd>)| {
             Some(format!("node {node}: {:#}", end.as_ref().err()?))
         };
@@ -207,7 +216,7 @@ impl Caveats {
         replayed: &Replayed,
         ends: &BTreeMap<u16, anyhow::Result<LogEnd>>,
     ) {
-        let reached = LogEnd { term: replayed.term, index: replayed.state.index() };
+        let reached = replayed.reached();
         let mut usable = 0;
         for (other, end) in ends {
             let Ok(end) = end else { continue };

@@ -115,12 +115,12 @@ fn recover(site: &mut Site, prng: &mut Prng) -> (Vec<String>, bool) {
         let mut backup = newest(&disks);
         let left = Cell::new(writes);
         let mut failing =
-            Vec::from_iter(disks.iter_mut().map(|(id, disk)| (*id, Failing { disk, left: &left })));
+            disks.iter_mut().map(|(id, disk)| (*id, Failing { disk, left: &left })).collect();
         let occasion = &Occasion { actor: "admin".into(), text: "recover".into(), unix_ms: 0 };
-        backup.restore_in_place(
-            InPlace { cluster: CLUSTER, occasion, index_gap: INDEX_GAP },
-            &mut failing,
-        )
+        let place =
+            InPlace { cluster: CLUSTER, occasion, index_gap: INDEX_GAP, after: Default::default() };
+        let plan = backup.plan_in_place(place, &mut failing)?;
+        backup.write_in_place(plan, &mut failing)
     };
     let is_interrupted = attempt(prng.below(200)).is_err();
     if is_interrupted {

@@ -27,6 +27,12 @@ fn two_histories_never_both_accept_writes() {
     play(0..24);
 }
 
+/// In this seed, the recovery is interrupted while it formats a blank disk.
+#[test]
+fn a_half_formatted_disk_is_formatted_again() {
+    assert!(disasters::run(461).is_interrupted);
+}
+
 #[test]
 fn neither_do_they_in_2000_seeds() {
     play(0..2_000);

@@ -205,7 +205,14 @@ pub fn in_place(world: &mut World) -> Result<()> {
     ensure!(cluster.metric(2, "coterie_backup_age_seconds")? < 60);
     cluster.write(1, "key", "new")?;
     let position = cluster.append(3, "paid")?;
-    cluster.prints(&["restore", &file, "--in-place", "--yes"], &["1 get their old value"])?;
+    // What would be overwritten cannot be saved, which shows only when the nodes have stopped.
+    let obstacle = cluster.folder().join("overwritten");
+    fs::write(&obstacle, "")?;
+    cluster.fails(&["restore", &file, "--in-place", "--yes"], &["no disk was written"])?;
+    fs::remove_file(obstacle)?;
+    cluster.run(&["status", "--wait"])?;
+    cluster.expect(&[1, 2, 3], "key", "new")?;
+    cluster.prints(&["restore", &file, "--in-place", "--yes"], &["1 to change back"])?;
     cluster.expect(&[1, 2, 3], "key", "old")?;
     cluster.write(3, "key", "last")?;
     cluster.control_each("kill", &[1, 2])?;

@@ -116,6 +116,7 @@ pub fn token_replaced(world: &mut World) -> Result<()> {
             .collect::<Result<()>>()
     };
     threads::during([&mut old], write, || cluster.run(&["token", "rotate"]))?;
+    cluster.fails(&["token", "rotate"], &["token retire", "--force"])?;
     let (mut new, second) = log_in()?;
     threads::during([&mut new], write, || cluster.run(&["token", "retire"]))?;
     ensure!(resp::set(&mut old, "key", "stolen").is_err(), "the old connection goes on");

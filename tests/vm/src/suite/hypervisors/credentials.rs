@@ -127,6 +127,8 @@ fn revoke_laptop(site: &mut Site) -> Result<()> {
     run(site, "--context prod doctor", true, "--context prod token retire")?;
     run(site, "--context prod token retire", true, "is retired")?;
     run(site, "--context prod user renew admin --output admin", true, "")?;
+    let export = "--context prod --token-file admin/token export cloud more --node 10.4.0.10";
+    run(site, export, false, "not the password of a user")?;
     run(site, &format!("--context prod key rotate {key}"), true, "")?;
     run(site, "--context prod key retire", true, "is retired")?;
     fs::write(site.path("ca.pem"), run(site, "--context prod ca", true, "BEGIN")?)?;

@@ -59,6 +59,7 @@ fn without_failed_write(site: &Site, event: impl FnOnce() -> Result<()>) -> Resu
 fn change_node_2(site: &Site) -> Result<()> {
     let set = "--context prod settings set --node 2";
     run(site, &format!("{set} mtu=9"), false, "1280 to 1500")?;
+    run(site, &format!("{set} network=10.3.0.10/24"), false, "node 3 has the address")?;
     run(
         site,
         &format!("{set} labels=rack:b network=10.2.0.77/24,10.2.0.1 dns=10.2.0.1"),
