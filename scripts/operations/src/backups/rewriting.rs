@@ -153,11 +153,12 @@ fn ledger_entries(
     cluster: &dyn Cluster,
     disks: &BTreeMap<u16, Box<dyn Device>>,
 ) -> anyhow::Result<BTreeMap<u16, u64>> {
-    let last = |(node, disk): (&u16, &Box<dyn Device>)| {
+    let mut entries = BTreeMap::new();
+    for (node, disk) in disks.iter().filter(|(node, _)| cluster.description().has_key(**node)) {
         activity::announce(&format!("reading the ledger of node {node}"));
         let keys = keys::read_public(&keys::public_path(cluster.folder().path()))?;
         let stored = audit_disk(&**disk, &keys, None, &mut |_, _| ())?.stored;
-        Ok((*node, stored.iter().map(|it| it.end.saturating_sub(1)).max().unwrap_or(0)))
-    };
-    disks.iter().filter(|(node, _)| cluster.description().has_key(**node)).map(last).collect()
+        entries.insert(*node, stored.iter().map(|it| it.end.saturating_sub(1)).max().unwrap_or(0));
+    }
+    Ok(entries)
 }
