@@ -32,6 +32,9 @@ pub fn remotely(world: &mut World) -> Result<()> {
     harness::wait::retry("the advice", super::guest::BOOTS_WITHIN, || {
         run(&site, &status, true, "relocate 10.1.0.30 10.2.0.30 10.3.0.30")
     })?;
+    // Before `relocate`, which may restart this node.
+    let log = format!("--endpoint {} {files} logs 2 --previous", addresses.join(","));
+    run(&site, &log, true, "the machine lost power")?;
     run(
         &site,
         &format!("--context prod relocate {}", addresses.join(" ")),
@@ -39,7 +42,6 @@ pub fn remotely(world: &mut World) -> Result<()> {
         "have found each other",
     )?;
     await_status(&site, "prod", "healthy", NODES.len())?;
-    run(&site, "--context prod logs 2 --previous", true, "the machine lost power")?;
     run(&site, "--context prod settings --node 2", true, "rack:b").map(drop)
 }
 
