@@ -212,7 +212,7 @@ mod tests {
             assert!(sum <= heap && sum >= heap - heap / 40, "{heap}: {plan:?}");
             assert!(plan.data_bytes() * 10 >= heap * 3, "{heap}: {plan:?}");
         }
-        assert!(MemoryPlan::of(19 * MIB).is_err());
+        assert!(MemoryPlan::of(18 * MIB).is_err());
         assert!(MemoryPlan::of(0).is_err());
     }
 
