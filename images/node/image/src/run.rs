@@ -22,9 +22,13 @@ use crate::moment::Moment;
 use crate::overseer::Overseer;
 use crate::terminal::Terminal;
 
-/// Maximum number of frames received from a NIC per iteration. It does not depend on how long iterations
-/// take: on a busy host all are long, and only large batches make up for that.
-const BURST: usize = 64;
+/// Maximum number of frames received from a NIC per iteration. The clients work on the first answers while the
+/// node reads on; with larger batches, they and the node would take turns at waiting.
+const BURST: usize = 32;
+/// Replaces [`BURST`] while iterations are long, as on a busy host. Only large batches make up for that.
+const LARGE_BURST: usize = 64;
+/// Batches stay large for this time after a long iteration.
+const LARGE_BURST_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of frames of other nodes that are received per iteration. A leader that reads fewer answers
 /// than it sends heartbeats falls further and further behind.
 const PEER_FRAMES_MAX: usize = 4 * CLUSTER_NODES_MAX;
@@ -68,6 +72,7 @@ pub fn run<T: Transport>(
     let mut wall_at = clock.now();
     let mut changes = interrupts::changes();
     let mut turns = 0_u32;
+    let mut large_burst_until = clock.now();
     let mut due = Some(clock.now());
     // A client may ask before the first check.
     tell_of_machine(&mut node);
@@ -79,7 +84,8 @@ pub fn run<T: Transport>(
             wall_at = now + Node::WALL_CLOCK_EVERY;
         }
         moment.now = now;
-        let received = take_input(&mut node, devices, &mut terminal, &mut moment);
+        let burst = if now < large_burst_until { LARGE_BURST } else { BURST };
+        let received = take_input(&mut node, devices, &mut terminal, burst, &mut moment);
         if let Some(stop) = moment.failure() {
             return stop;
         }
@@ -99,6 +105,9 @@ pub fn run<T: Transport>(
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
         node.handle_iteration((received + sent) as u64, took);
+        if took > ITERATION_MAX {
+            large_burst_until = now + LARGE_BURST_FOR;
+        }
         if now >= check_at || changes != interrupts::changes() || is_changed(devices) {
             check_at = now + CHECK_EVERY;
             changes = interrupts::changes();
@@ -165,15 +174,16 @@ fn rest<T: Transport>(devices: &mut Devices<T>, idle: &mut Idle, deadline: Optio
     disarm(devices);
 }
 
-/// Processes new input, with about [`BURST`] frames of clients from each NIC. Returns the number of frames.
+/// Processes new input, with about `burst` frames of clients from each NIC. Returns the number of frames.
 fn take_input<T: Transport>(
     node: &mut Node,
     devices: &mut Devices<T>,
     terminal: &mut Terminal,
+    burst: usize,
     moment: &mut Moment,
 ) -> usize {
     let mut receive = |node: &mut Node, name, nic: &mut VirtioNet<T>| {
-        nic.receive_burst(BURST, |frame| {
+        nic.receive_burst(burst, |frame| {
             let now = moment.of_input(node);
             node.handle_frame(name, frame, now);
         })
@@ -183,7 +193,7 @@ fn take_input<T: Transport>(
         let received = receive(node, Nic::Cluster, &mut devices.cluster);
         frames += received;
         let of_peers = node.frames_from_peers().saturating_sub(before) as usize;
-        if received < BURST || frames >= of_peers + BURST || of_peers >= PEER_FRAMES_MAX {
+        if received < burst || frames >= of_peers + burst || of_peers >= PEER_FRAMES_MAX {
             break;
         }
     }
