@@ -22,7 +22,7 @@ use crate::moment::Moment;
 use crate::overseer::Overseer;
 use crate::terminal::Terminal;
 
-/// Maximum number of frames received from a NIC per iteration. The clients work on the first answers while the
+/// Maximum number of frames received from a NIC per iteration. Clients work on the first answers while the
 /// node reads on; with larger batches, they and the node would take turns at waiting.
 const BURST: usize = 32;
 /// Replaces [`BURST`] while iterations are long, as on a busy host. Only large batches make up for that.
