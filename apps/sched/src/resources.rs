@@ -12,7 +12,7 @@ use crate::Name;
 /// A whole GPU, in thousandths.
 pub const GPU_MILLIS: u16 = 1_000;
 
-/// An amount of each resource. For a replica it is both what is reserved and what it may use.
+/// An amount of each resource. It is what is reserved for a replica, and by default also what it may use.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(default = "ResourceRequirement::of_replica", deny_unknown_fields)]
 pub struct ResourceRequirement {

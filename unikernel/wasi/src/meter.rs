@@ -116,9 +116,17 @@ impl Bucket {
         }
     }
 
+    pub(crate) fn refund(&mut self, amount: u64) {
+        self.repay(u128::from(amount) * NANOS_PER_SECOND);
+    }
+
     pub(crate) fn refill(&mut self, nanos: u64) {
-        if let Some(rate) = self.rate.filter(|_| nanos > 0) {
-            self.owed = self.owed.saturating_sub(u128::from(nanos) * u128::from(rate.per_second));
+        self.repay(u128::from(nanos) * u128::from(self.rate.map_or(0, |rate| rate.per_second)));
+    }
+
+    fn repay(&mut self, billionths: u128) {
+        if let Some(rate) = self.rate.filter(|_| billionths > 0) {
+            self.owed = self.owed.saturating_sub(billionths);
             self.is_exhausted &= self.owed > rate.owed_on_resuming();
         }
     }

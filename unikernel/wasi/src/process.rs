@@ -120,6 +120,12 @@ impl Process {
         self.status()
     }
 
+    /// Gives fuel back to the CPU limit, for work that took less time than its fuel stands for. The fuel
+    /// still counts as used.
+    pub fn refund_fuel(&mut self, fuel: u64) {
+        self.system.meter.cpu.refund(fuel);
+    }
+
     /// What it can do, as of the latest `now`.
     pub fn status(&self) -> Status {
         match (self.phase, self.instance.status()) {

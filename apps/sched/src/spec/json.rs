@@ -21,7 +21,7 @@ struct Document {
     image: Option<String>,
     arguments: Vec<String>,
     environment: BTreeMap<String, String>,
-    resources: ResourceRequirement,
+    resources: Resources,
     restart: RestartPolicy,
     ports: Vec<u16>,
     check: Option<HealthCheck>,
@@ -37,6 +37,19 @@ struct Document {
     placement: Placement,
     #[serde(rename = "status", skip_serializing)]
     _status: IgnoredAny,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(default = "default_resources", deny_unknown_fields)]
+struct Resources {
+    cpu_millis: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_limit_millis: Option<u32>,
+    memory_bytes: u64,
+    bandwidth_bytes_per_second: u64,
+    storage_bytes: u64,
+    gpus: u16,
+    gpu_millis: u16,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,12 +80,41 @@ fn defaults() -> Document {
     Document::new(None, Template::default(), Policy::default())
 }
 
+fn default_resources() -> Resources {
+    defaults().resources
+}
+
 fn default_update() -> Update {
     defaults().update
 }
 
 fn default_placement() -> Placement {
     defaults().placement
+}
+
+impl Resources {
+    fn new(request: &ResourceRequirement, cpu_limit_millis: Option<u32>) -> Resources {
+        Resources {
+            cpu_millis: request.cpu_millis,
+            cpu_limit_millis,
+            memory_bytes: request.memory_bytes,
+            bandwidth_bytes_per_second: request.bandwidth_bytes_per_second,
+            storage_bytes: request.storage_bytes,
+            gpus: request.gpus,
+            gpu_millis: request.gpu_millis,
+        }
+    }
+
+    fn request(&self) -> ResourceRequirement {
+        ResourceRequirement {
+            cpu_millis: self.cpu_millis,
+            memory_bytes: self.memory_bytes,
+            bandwidth_bytes_per_second: self.bandwidth_bytes_per_second,
+            storage_bytes: self.storage_bytes,
+            gpus: self.gpus,
+            gpu_millis: self.gpu_millis,
+        }
+    }
 }
 
 impl Document {
@@ -88,7 +130,7 @@ impl Document {
             image,
             arguments: template.arguments,
             environment: to_map(template.environment),
-            resources: template.resources,
+            resources: Resources::new(&template.resources, template.cpu_limit_millis),
             restart: template.restart,
             ports: template.ports,
             check: template.check,
@@ -138,7 +180,8 @@ impl Document {
         Template {
             arguments,
             environment,
-            resources,
+            resources: resources.request(),
+            cpu_limit_millis: resources.cpu_limit_millis,
             constraints,
             restart,
             ports,

@@ -52,6 +52,8 @@ pub struct Template {
     pub environment: Vec<(String, String)>,
     /// What each replica needs.
     pub resources: ResourceRequirement,
+    /// The most thousandths of a processor that a replica may use. 0 means no limit, and `None` its request.
+    pub cpu_limit_millis: Option<u32>,
     /// Where it may run.
     pub constraints: Constraints,
     /// What happens when the program ends.
@@ -72,8 +74,22 @@ pub struct Template {
 const KEEPS_RUNNING: u8 = 0x80;
 const HAS_RESTART_AFTER: u8 = 0x40;
 const HAS_IDENTITY: u8 = 0x20;
+const HAS_CPU_LIMIT: u8 = 0x10;
+const FLAGS: u8 = KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT;
+
+/// The value of [`Template::cpu_limit_millis`] that lets a replica use all idle processor time.
+pub const NO_CPU_LIMIT: u32 = 0;
 
 impl Template {
+    /// The most thousandths of a processor that a replica may use, unless it may use all idle time.
+    pub fn cpu_max_millis(&self) -> Option<u64> {
+        match self.cpu_limit_millis {
+            None => Some(self.resources.cpu_millis),
+            Some(NO_CPU_LIMIT) => None,
+            Some(limit) => Some(limit.into()),
+        }
+    }
+
     pub(crate) fn keeps_running(&self) -> bool {
         self.without_majority == WithoutMajority::KeepRunning
     }
@@ -95,7 +111,8 @@ impl Codec for Template {
         self.constraints.write(writer);
         let flags = u8::from(self.keeps_running()) * KEEPS_RUNNING
             + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER
-            + u8::from(self.has_identity()) * HAS_IDENTITY;
+            + u8::from(self.has_identity()) * HAS_IDENTITY
+            + u8::from(self.cpu_limit_millis.is_some()) * HAS_CPU_LIMIT;
         self.ports.write(writer.u8(self.restart as u8 | flags));
         self.check.write(writer);
         if let Some(count) = self.restart_after() {
@@ -105,14 +122,16 @@ impl Codec for Template {
             self.user.write(writer);
             self.secrets.write(writer);
         }
+        if let Some(limit) = self.cpu_limit_millis {
+            limit.write(writer);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Decoded<Template> {
         let (arguments, environment) = (Codec::read(reader)?, Codec::read(reader)?);
         let (resources, constraints) = (Codec::read(reader)?, Codec::read(reader)?);
         let flags = reader.u8()?;
-        let restart =
-            Codec::from_bytes(&[flags & !(KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY)])?;
+        let restart = Codec::from_bytes(&[flags & !FLAGS])?;
         let ports = Codec::read(reader)?;
         let mut check = Option::<HealthCheck>::read(reader)?;
         if flags & HAS_RESTART_AFTER != 0 {
@@ -122,6 +141,7 @@ impl Codec for Template {
         let (user, secrets): (Option<String>, Vec<_>) =
             if flags & HAS_IDENTITY == 0 { Default::default() } else { Codec::read(reader)? };
         ensure((flags & HAS_IDENTITY == 0) == (user.is_none() && secrets.is_empty()))?;
+        let cpu_limit_millis = (flags & HAS_CPU_LIMIT != 0).then(|| reader.u32()).transpose()?;
         let without_majority = match flags & KEEPS_RUNNING {
             0 => WithoutMajority::Stop,
             _ => WithoutMajority::KeepRunning,
@@ -130,6 +150,7 @@ impl Codec for Template {
             arguments,
             environment,
             resources,
+            cpu_limit_millis,
             constraints,
             restart,
             ports,
@@ -147,6 +168,7 @@ impl Default for Template {
             arguments: Vec::new(),
             environment: Vec::new(),
             resources: ResourceRequirement::of_replica(),
+            cpu_limit_millis: None,
             constraints: Constraints::default(),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],

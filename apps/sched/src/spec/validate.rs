@@ -61,6 +61,11 @@ impl Template {
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
         self.validate_texts()?;
         self.resources.validate()?;
+        reject(
+            self.cpu_max_millis().is_some_and(|max| max < self.resources.cpu_millis),
+            "resources.cpu_limit_millis",
+            "must be at least resources.cpu_millis, or 0 for no limit",
+        )?;
         self.constraints.validate(self.resources.gpus)?;
         entries("ports", self.ports.len(), SCHED_PORTS_MAX)?;
         for (index, port) in self.ports.iter().enumerate() {

@@ -34,7 +34,9 @@ fn names(count: usize, length: usize) -> Vec<String> {
 #[test]
 fn every_field_is_written_back() {
     let mut json: Value = serde_json::from_str(COMPLETE).unwrap();
-    for (field, amount) in [("storage_bytes", 7), ("gpus", 1), ("gpu_millis", 250)] {
+    for (field, amount) in
+        [("storage_bytes", 7), ("gpus", 1), ("gpu_millis", 250), ("cpu_limit_millis", 250)]
+    {
         json["resources"][field] = amount.into();
     }
     json["priority"] = 9.into();
@@ -98,6 +100,10 @@ fn errors_name_the_field_and_the_problem() {
         (r#""arguments": ["\u0000"]"#, "arguments[0]: must have no control characters"),
         (r#""environment": {"A=": "b"}"#, "environment.A=: needs a name without ="),
         (r#""environment": {"A": 1}"#, "environment.A: expected a string"),
+        (
+            r#""resources": {"cpu_millis": 100, "cpu_limit_millis": "99m"}"#,
+            "resources.cpu_limit_millis: must be at least resources.cpu_millis, or 0",
+        ),
         (r#""resources": {"tpus": 1}"#, "resources.tpus: unknown field"),
         (
             r#""resources": {"gpu_millis": 500}"#,

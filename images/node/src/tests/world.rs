@@ -35,6 +35,8 @@ pub(crate) struct World {
     pub(crate) is_cut_off: bool,
     /// Whether the disk of node 1 completes nothing.
     pub(crate) is_disk_stalled: bool,
+    /// If set, slices last for the millisecond of an iteration, and each of their steps takes this long.
+    pub(crate) time_per_step: Option<Duration>,
     /// If there is one, new connections use TLS.
     pub(crate) tls: Option<tls::Client>,
     /// The name or the address that they expect in the certificate.
@@ -150,6 +152,7 @@ impl World {
             is_mute,
             is_cut_off,
             is_disk_stalled,
+            time_per_step: None,
             tls: None,
             tls_host: security::NODE_HOST,
             encrypted: Vec::new(),
@@ -200,7 +203,10 @@ impl World {
             while !is_stalled && let Some(completion) = disk.finish() {
                 node.handle_completion(completion, self.now);
             }
-            node.handle_timeout(self.now);
+            match self.time_per_step {
+                Some(time) => compute_for_a_millisecond(node, time, self.now),
+                None => node.handle_timeout(self.now),
+            }
             while let Some(output) = if is_stalled {
                 node.poll_output(self.now)
             } else {
@@ -402,4 +408,11 @@ pub(crate) fn copy(packets: &Pool, bytes: &[u8]) -> Frame {
     let mut frame = packets.allocate_frame().expect("the pool suffices");
     frame.append_copy(bytes);
     frame
+}
+
+fn compute_for_a_millisecond(node: &mut Node, time_per_step: Duration, now: Instant) {
+    let clock = std::cell::Cell::new(time_per_step);
+    let elapsed = || clock.replace(clock.get() + time_per_step);
+    node.handle_deadline(now);
+    node.run_slice(&elapsed, &|| false, Duration::ZERO, Some(now + Duration::from_millis(1)), now);
 }

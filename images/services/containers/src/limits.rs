@@ -3,11 +3,12 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
+use base::Duration;
 use base::limits::{
     CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
     WASI_DESCRIPTORS_DEFAULT, WASI_FILES_MAX_BYTES, WASI_INODES_MAX, WASI_STREAMS_DEFAULT,
 };
-use sched::ResourceRequirement;
+use sched::spec::Template;
 use wasi::{Rate, StartError};
 use wasm::InstantiateError;
 
@@ -38,6 +39,12 @@ pub(super) fn stack_bytes(memory_bytes: u64) -> u64 {
     (memory_bytes / STACK_PART).min(STACK_MAX_BYTES)
 }
 
+/// The fuel that a whole processor is worth in this time.
+pub(super) fn fuel_worth(time: Duration) -> u64 {
+    const FUEL_PER_MILLISECOND: u64 = CONTAINER_FUEL_PER_CPU_MILLI;
+    time.as_nanos().saturating_mul(FUEL_PER_MILLISECOND) / Duration::from_millis(1).as_nanos()
+}
+
 /// What to say when a program with this much memory has used up its stack.
 pub(super) fn explain_stack(memory_bytes: u64) -> String {
     let bytes = stack_bytes(memory_bytes);
@@ -64,7 +71,8 @@ fn advice(is_maximum: bool) -> &'static str {
 
 /// The limits of a program. Memory, files and streams may each take much of its memory. Their sum is checked
 /// between steps.
-pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
+pub(super) fn limits_of(template: &Template) -> wasi::Limits {
+    let resources = &template.resources;
     let rate =
         |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
     let memory = resources.memory_bytes;
@@ -85,7 +93,9 @@ pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
             table_elements: (memory / BYTES_PER_ELEMENT).min(ELEMENTS_MAX) as u32,
             ..defaults
         },
-        cpu: rate(resources.cpu_millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI)),
+        cpu: template
+            .cpu_max_millis()
+            .and_then(|millis| rate(millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI))),
         bandwidth: rate(resources.bandwidth_bytes_per_second),
         streams,
         descriptors: WASI_DESCRIPTORS_DEFAULT.max(4 * streams),
@@ -105,7 +115,8 @@ mod tests {
         for (kib, streams) in
             [(1, 1), (1_024, 32), (4_096, 64), (4_160, 65), (16_000, 250), (1 << 30, 250)]
         {
-            let limits = limits_of(&ResourceRequirement::new(1, kib << 10, 1));
+            let resources = sched::ResourceRequirement::new(1, kib << 10, 1);
+            let limits = limits_of(&Template { resources, ..Template::default() });
             assert_eq!(limits.streams, streams, "{kib} KiB");
             assert!(limits.descriptors > 2 * streams + 100);
         }

@@ -18,7 +18,7 @@ use super::checks::Check;
 use super::identities::OpenSecret;
 use super::ids::RunId;
 use super::limits::{self, RAISE_MEMORY, limits_of};
-use super::turns::{INPUT_LEAD, TIMER_LEAD, Turns};
+use super::turns::{self, INPUT_LEAD, TIMER_LEAD, Turns};
 
 /// So many functions of a stack are shown.
 const FRAMES_SHOWN_MAX: usize = 32;
@@ -61,6 +61,8 @@ pub(super) struct RunningReplica {
     pub(super) rests_until: Option<Instant>,
     /// The span of the call to the store that the program waits for.
     pub(super) store_call: Option<trace::OpenSpan>,
+    /// The length of the slices that the program has had on this node.
+    pub(super) cpu_time: Duration,
     /// The program's place among the [`Turns`].
     pub(super) virtual_time: Instant,
     /// Invariant: whether the run is in [`RunningReplicas::turns`].
@@ -86,6 +88,7 @@ impl RunningReplica {
             rest: Duration::ZERO,
             rests_until: None,
             store_call: None,
+            cpu_time: Duration::ZERO,
             virtual_time: Instant::ORIGIN,
             is_queued: false,
             due: None,
@@ -98,6 +101,17 @@ impl RunningReplica {
         if let Some(paused_at) = self.paused_at.take() {
             self.check.postpone(now.since(paused_at));
         }
+    }
+
+    /// Accounts for a slice of this length, in which the program has used so much fuel.
+    ///
+    /// Its CPU limit is charged the lesser of the two, so a thousandth of a processor is a thousandth of the
+    /// time on a fast machine, and a slow machine does not make the program slower than it is anyway.
+    pub(super) fn charge(&mut self, time: Duration, fuel: u64) {
+        self.process.refund_fuel(fuel.saturating_sub(limits::fuel_worth(time)));
+        self.cpu_time = self.cpu_time + time;
+        self.virtual_time +=
+            turns::cost(time, self.assignment.revision.template.resources.cpu_millis);
     }
 
     pub(super) fn may_execute(&self) -> bool {
@@ -194,7 +208,7 @@ impl RunningReplicas {
             template.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let environment: Vec<&str> = variables.iter().map(String::as_str).collect();
         let listeners = template.ports.len();
-        let limits = limits_of(&template.resources);
+        let limits = limits_of(template);
         let config = wasi::Config {
             arguments: &arguments,
             environment: &environment,

@@ -6,7 +6,6 @@ use service::{Effect, Slice};
 use wasi::Status;
 
 use super::Containers;
-use super::turns::CHARGE_MAX;
 
 /// The clock is read after so much fuel.
 const STEP_FUEL: u64 = CONTAINER_SLICE_FUEL / Slice::SIMULATED_STEPS;
@@ -51,13 +50,14 @@ impl Containers {
         let fuel = STEP_FUEL;
         #[cfg(feature = "slicing")]
         let fuel = self.slicer.fuel(fuel, epoch, self.scheduler.has_lease(now));
+        let fuel_before = run.process.fuel_used();
         let used = slice.fill(&mut || {
             steps += 1;
             // A fast machine writes megabytes in a slice: too much for the limit, and for a migration.
             run.process.run(fuel, now) == Status::Runnable
                 && (steps % Slice::SIMULATED_STEPS > 0 || !is_throttled && !run.is_over_memory())
         });
-        run.virtual_time += used.min(CHARGE_MAX);
+        run.charge(used, run.process.fuel_used() - fuel_before);
         run.rests_until = is_throttled.then(|| now + run.rest);
         self.tunnels.program_ends.handle_slice(epoch);
     }

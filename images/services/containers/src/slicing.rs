@@ -257,7 +257,7 @@ impl Containers {
 
 /// A process that is restored from a snapshot of this one.
 fn copy(run: &mut RunningReplica, now: Instant) -> Process {
-    let limits = limits_of(&run.assignment.revision.template.resources);
+    let limits = limits_of(&run.assignment.revision.template);
     let mut copy = wasi::testing::migrate(&mut run.process, limits, now);
     assert_eq!(copy.digest(now), run.process.digest(now), "snapshots: the copy has another state");
     copy

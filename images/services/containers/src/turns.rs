@@ -1,7 +1,9 @@
-//! Decides which program executes next: the one that has had the least time, as in fair queueing.
+//! Decides which program executes next: the one that has had the least time for its CPU request, as in
+//! weighted fair queueing.
 //!
-//! Each program has a *virtual time*, which advances while it executes. One that has slept is moved up to
-//! shortly before the others, so it goes first, but cannot save up more than that lead.
+//! Each program has a *virtual time*, which advances while it executes, and the more slowly the larger its
+//! request is. One that has slept is moved up to shortly before the others, so it goes first, but cannot save
+//! up more than that lead.
 
 use alloc::collections::BTreeSet;
 
@@ -13,9 +15,16 @@ use super::ids::RunId;
 pub(super) const INPUT_LEAD: Duration = Duration::from_millis(40);
 /// The lead of a program whose timer has fired. That includes all that compute as fast as their limits allow.
 pub(super) const TIMER_LEAD: Duration = Duration::from_millis(10);
-/// The most that one slice adds to a virtual time. A longer slice means that the host has taken the processor
-/// away, which is not the program's fault.
-pub(super) const CHARGE_MAX: Duration = Duration::from_micros(2 * limits::SLICE_MAX_US);
+/// The most of a slice that counts. A longer slice means that the host has taken the processor away, which is
+/// not the program's fault.
+const CHARGE_MAX: Duration = Duration::from_micros(2 * limits::SLICE_MAX_US);
+/// With this request, which is the default, virtual time passes as fast as real time.
+const UNIT_CPU_MILLIS: u64 = 50;
+
+/// What a slice of this length adds to the virtual time of a program with this request, which is at least 1.
+pub(super) fn cost(time: Duration, cpu_millis: u64) -> Duration {
+    Duration::from_nanos((time.min(CHARGE_MAX).as_nanos() * UNIT_CPU_MILLIS).div_ceil(cpu_millis))
+}
 
 /// The programs that can execute.
 pub(super) struct Turns {

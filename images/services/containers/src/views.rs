@@ -17,8 +17,8 @@ use sched::{Node, NodeKey, ReplicaId};
 use shell::{Listing, Record, Value};
 use telemetry::Page;
 
-use super::Containers;
 use super::runs::RunningReplica;
+use super::{CPU_LIMITS_VERSION, Containers};
 
 /// A metric by replica has at most so many samples, or the page would not fit a small node.
 const SAMPLES_MAX: usize = 256;
@@ -34,7 +34,7 @@ struct ReplicaFigure {
     value: fn(&RunningReplica) -> u64,
 }
 
-const OF_REPLICAS: [ReplicaFigure; 5] = [
+const OF_REPLICAS: [ReplicaFigure; 6] = [
     ReplicaFigure {
         metric: "coterie_container_fuel_total",
         kind: "counter",
@@ -69,6 +69,13 @@ const OF_REPLICAS: [ReplicaFigure; 5] = [
         help: "Calls that returned ENOSYS.",
         column: "unsupported_calls",
         value: |run| run.process.usage().unsupported_calls,
+    },
+    ReplicaFigure {
+        metric: "coterie_container_cpu_microseconds_total",
+        kind: "counter",
+        help: "Processor time that a replica has used on this node.",
+        column: "cpu_us",
+        value: |run| run.cpu_time.as_micros(),
     },
 ];
 
@@ -130,6 +137,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("controller", status.is_controller)
         .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
         .with("draining", service.draining_since.is_some())
+        .with("cpu_limits", service.cluster_version >= CPU_LIMITS_VERSION)
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
         .with("disk_free_bytes", service.blobs.store.free_bytes())

@@ -1,11 +1,14 @@
 //! The default memory and CPU of a program. They follow from the headers of its sections, so that few blocks
 //! of an uploaded image have to be read.
 
-use sched::ResourceRequirement;
+use api::{Nodes, document};
+use sched::spec::{NO_CPU_LIMIT, Template};
 
 const MIB: u64 = 1 << 20;
 /// The code of a module follows at most a dozen standard sections, and a few custom ones.
 const SECTIONS_MAX: usize = 64;
+/// Whoever asks for at most this many thousandths of a processor has probably meant whole processors.
+const MISTAKEN_CPU_MAX_MILLIS: u64 = 4;
 /// The magic number and the version, before the first section.
 const PREAMBLE_BYTES: usize = 8;
 const CUSTOM_SECTION: u8 = 0;
@@ -25,7 +28,7 @@ pub(super) struct Given {
 
 /// Raises the resources that are not given to what programs of this kind need.
 pub(super) fn derive(
-    resources: &mut ResourceRequirement,
+    template: &mut Template,
     given: Given,
     read: ReadAt<'_>,
 ) -> anyhow::Result<()> {
@@ -45,12 +48,34 @@ pub(super) fn derive(
         _ => (64, 250),
     };
     if !given.memory {
-        resources.memory_bytes = memory_mib * MIB;
+        template.resources.memory_bytes = memory_mib * MIB;
     }
     if !given.cpu {
-        resources.cpu_millis = cpu_millis;
+        let limit = template.cpu_limit_millis.filter(|limit| *limit != NO_CPU_LIMIT);
+        template.resources.cpu_millis = cpu_millis.min(limit.map_or(u64::MAX, u64::from));
     }
     Ok(())
+}
+
+/// Whether the cluster accepts a CPU limit. It does not while it has the formats of release 0.3.0.
+pub(super) fn has_cpu_limits(nodes: &mut Nodes<'_>) -> anyhow::Result<bool> {
+    Ok(document(nodes.ask("/v1/schedule", None)?)?["cpu_limits"] == true)
+}
+
+/// A request that was only guessed must not slow a program down, so it is no limit.
+pub(super) fn lift_cpu_limit(template: &mut Template, given: Given) {
+    if !given.cpu {
+        template.cpu_limit_millis.get_or_insert(NO_CPU_LIMIT);
+    }
+}
+
+/// A warning about a CPU limit that looks like a number of whole processors.
+pub(super) fn cpu_warning(name: &str, template: &Template) -> Option<String> {
+    let millis = template.cpu_max_millis().filter(|it| *it <= MISTAKEN_CPU_MAX_MILLIS)?;
+    Some(format!(
+        "warning: container '{name}' gets only 0.{millis} % of a processor, because CPU is counted in \
+         thousandths; a whole processor is 1000"
+    ))
 }
 
 /// The header at an offset of a module in memory.
@@ -89,10 +114,10 @@ mod tests {
     use super::*;
 
     fn needs(module: &[u8], memory: bool) -> (u64, u64) {
-        let mut resources = ResourceRequirement::new(50, MIB, 1);
+        let mut template = Template::default();
         let given = Given { memory, cpu: false };
-        derive(&mut resources, given, &mut |offset| Ok(header_at(module, offset))).unwrap();
-        (resources.memory_bytes / MIB, resources.cpu_millis)
+        derive(&mut template, given, &mut |offset| Ok(header_at(module, offset))).unwrap();
+        (template.resources.memory_bytes / MIB, template.resources.cpu_millis)
     }
 
     fn module(sections: &[u8], code_kib: u32) -> Vec<u8> {
@@ -107,6 +132,35 @@ mod tests {
         let go = |code_kib| module(b"\0\x8b\x80\x80\x80\0\x0ago:buildid", code_kib);
         assert_eq!([1_541, 6_747].map(|size| needs(&go(size), false)), [(8, 250), (16, 250)]);
         assert_eq!(needs(&go(1_541), true), (1, 250));
+    }
+
+    #[test]
+    fn only_a_request_that_was_given_is_a_limit() {
+        let python = module(b"", 4_096);
+        let cpu = |request: Option<u64>, cpu_limit_millis| {
+            let mut template = Template { cpu_limit_millis, ..Template::default() };
+            template.resources.cpu_millis = request.unwrap_or(template.resources.cpu_millis);
+            let given = Given { memory: false, cpu: request.is_some() };
+            derive(&mut template, given, &mut |offset| Ok(header_at(&python, offset))).unwrap();
+            lift_cpu_limit(&mut template, given);
+            (template.resources.cpu_millis, template.cpu_max_millis())
+        };
+        assert_eq!(cpu(None, None), (250, None));
+        assert_eq!(cpu(None, Some(100)), (100, Some(100)));
+        assert_eq!(cpu(None, Some(500)), (250, Some(500)));
+        assert_eq!(cpu(Some(100), None), (100, Some(100)));
+        assert_eq!(cpu(Some(100), Some(0)), (100, None));
+    }
+
+    #[test]
+    fn a_limit_that_looks_like_whole_processors_gets_a_warning() {
+        let warning = |cpu_millis, cpu_limit_millis| {
+            let mut template = Template { cpu_limit_millis, ..Template::default() };
+            template.resources.cpu_millis = cpu_millis;
+            cpu_warning("web", &template)
+        };
+        assert!(warning(1, None).unwrap().contains("'web' gets only 0.1 % of a processor"));
+        assert_eq!([warning(5, None), warning(1, Some(0))], [None, None]);
     }
 
     #[test]

@@ -27,10 +27,13 @@ pub(crate) struct Run {
     /// Memory of each replica, such as 2 or 512Ki (default: 1 to 64, depending on the program)
     #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
     memory: Option<u64>,
-    /// Thousandths of a processor for each replica, such as 500m (default: 50 to 250)
+    /// Thousandths of a processor that each replica is guaranteed, such as 500m (default: 50 to 250)
     #[arg(long, value_name = "MILLIS", value_parser = amount(Unit::MILLIS))]
     cpu: Option<u32>,
-    /// Disk space of each replica (default 0)
+    /// The most that a replica uses, or 0 for no limit (default: --cpu if given, else 0)
+    #[arg(long, value_name = "MILLIS", value_parser = amount(Unit::MILLIS))]
+    cpu_limit: Option<u32>,
+    /// Disk space that placement counts for each replica (default 0); the program gets no disk
     #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
     storage: Option<u64>,
     /// Traffic of each replica per second (default 1024)
@@ -175,6 +178,7 @@ impl Run {
             },
             "resources": {
                 "cpu_millis": self.cpu,
+                "cpu_limit_millis": self.cpu_limit,
                 "memory_bytes": self.memory,
                 "storage_bytes": self.storage,
                 "bandwidth_bytes_per_second": self.bandwidth,
@@ -197,8 +201,9 @@ impl Run {
 }
 
 /// The settings that errors may mention, and their options.
-const OPTIONS: [(&str, &str); 25] = [
+const OPTIONS: [(&str, &str); 26] = [
     ("resources.cpu_millis", "--cpu"),
+    ("resources.cpu_limit_millis", "--cpu-limit"),
     ("resources.memory_bytes", "--memory"),
     ("resources.storage_bytes", "--storage"),
     ("resources.bandwidth_bytes_per_second", "--bandwidth"),

@@ -120,6 +120,12 @@ impl<'a> Container<'a> {
 
     fn run(&mut self, run: &Run, source: &Source, mut wanted: Specification) -> anyhow::Result<()> {
         let image = self.resolve(run, source, &mut wanted)?;
+        if needs::has_cpu_limits(&mut self.nodes)? {
+            needs::lift_cpu_limit(&mut wanted.template, run.given());
+        }
+        if let Some(warning) = needs::cpu_warning(self.name.as_str(), &wanted.template) {
+            eprintln!("{warning}");
+        }
         if let Some(image) = image.as_ref().filter(|_| !run.is_dry_run) {
             image.upload(&mut self.nodes, &self.name)?;
         }
@@ -156,7 +162,7 @@ impl<'a> Container<'a> {
             Source::New(origin) => {
                 let image = Image::build(origin, run.files.as_deref())?;
                 settings::inherit(wanted, &image.start)?;
-                needs::derive(&mut wanted.template.resources, run.given(), &mut |at| {
+                needs::derive(&mut wanted.template, run.given(), &mut |at| {
                     Ok(needs::header_at(&image.bytes, at))
                 })?;
                 let name = Some(self.name.clone());
@@ -168,8 +174,9 @@ impl<'a> Container<'a> {
                 let entry = catalog.find(image).with_context(|| {
                     format!("no file or image '{image}'; see '{}'", self.cluster.command("images"))
                 })?;
-                let resources = &mut wanted.template.resources;
-                needs::derive(resources, run.given(), &mut |at| entry.header_at(self.cluster, at))?;
+                needs::derive(&mut wanted.template, run.given(), &mut |at| {
+                    entry.header_at(self.cluster, at)
+                })?;
                 wanted.image = catalog::pinned(image, entry.digest);
                 Ok(None)
             }

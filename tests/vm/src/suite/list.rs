@@ -149,6 +149,7 @@ pub const AREAS: &[Area] = &[
         full("hangs", 90, workloads::updates::hangs),
         full("spreading", 180, workloads::spreading::by_default),
         full("keep-running", 180, workloads::isolation::without_majority),
+        full("cpu-shares", 120, workloads::isolation::cpu_shares).alone(),
         full("busy-host", 420, workloads::isolation::busy_host).alone().soak(),
         full("registry", 120, workloads::registry::is_pulled).uses(&[CLIENTS]),
         full("last-image", 120, removals::last_image),

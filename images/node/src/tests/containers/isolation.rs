@@ -6,17 +6,45 @@ use base::Duration;
 
 use super::*;
 
+/// Filling costs fuel, but little of the test's time.
+const SPIN: &str = r#"(func (export "_start")
+    (loop $again (memory.fill (i32.const 0) (i32.const 1) (i32.const 4096)) (br $again)))"#;
+
 fn with_spinners(replicas: usize) -> World {
     let mut world = World::with_containers();
     run(&mut world, "web", &server(200, "v1"), json!({}));
-    // Filling costs fuel, but little of the test's time.
-    let spin = program(
-        r#"(func (export "_start")
-            (loop $again (memory.fill (i32.const 0) (i32.const 1) (i32.const 4096)) (br $again)))"#,
-    );
     let resources = json!({ "cpu_millis": 900 / replicas, "memory_bytes": 128 << 10 });
-    run(&mut world, "spin", &spin, json!({ "replicas": replicas, "resources": resources }));
+    run(
+        &mut world,
+        "spin",
+        &program(SPIN),
+        json!({ "replicas": replicas, "resources": resources }),
+    );
     world
+}
+
+/// The thousandths of the time that programs with these requests and limits get, on a machine that does
+/// more than twice the fuel that a processor stands for.
+fn shares_on_a_fast_machine(programs: &[(u32, Option<u32>)]) -> Vec<u64> {
+    let mut world = World::with_containers();
+    for (number, (request, limit)) in programs.iter().enumerate() {
+        let resources =
+            json!({ "cpu_millis": request, "cpu_limit_millis": limit, "memory_bytes": 128 << 10 });
+        let settings = json!({ "resources": resources, "ports": [] });
+        run(&mut world, &format!("spin{number}"), &program(SPIN), settings);
+    }
+    world.time_per_step = Some(Duration::from_micros(10));
+    let mut compute_for = |millis| {
+        world.pass_ms(millis);
+        let status = get(&mut world, "/v1/schedule");
+        Vec::from_iter(
+            status["replicas"].as_array().unwrap().iter().map(|it| it["cpu_us"].as_u64().unwrap()),
+        )
+    };
+    // By then, the programs have used up their bursts.
+    let before = compute_for(1_500);
+    let after = compute_for(1_000);
+    after.iter().zip(before).map(|(after, before)| (after - before) / 1_000).collect()
 }
 
 fn fuel_of_spinners(world: &mut World) -> Vec<u64> {
@@ -77,4 +105,18 @@ fn a_server_goes_before_twelve_programs_that_compute_and_those_share_the_rest() 
     succeed(&mut world, "DELETE", "/v1/containers/spin", b"");
     world.pass_ms(500);
     assert_eq!(slowest, latency(&mut world));
+}
+
+#[test]
+fn programs_share_real_time_by_their_requests_and_within_their_limits() {
+    for (programs, expected) in [
+        (&[(100, None)][..], &[100_u64][..]),
+        (&[(100, Some(0))], &[1_000]),
+        (&[(100, Some(0)), (300, Some(0))], &[250, 750]),
+        (&[(100, Some(0)), (300, Some(400))], &[600, 400]),
+    ] {
+        let shares = shares_on_a_fast_machine(programs);
+        let is_close = |(share, expected): (&u64, &u64)| share.abs_diff(*expected) <= expected / 10;
+        assert!(shares.iter().zip(expected).all(is_close), "{programs:?} get {shares:?}");
+    }
 }

@@ -42,7 +42,7 @@ impl Arrival {
         from: NodeId,
         program: Rc<Program>,
     ) -> Result<Arrival, String> {
-        let limits = limits_of(&assignment.revision.template.resources);
+        let limits = limits_of(&assignment.revision.template);
         let restorer = Restorer::new(program, limits).map_err(|error| error.to_string())?;
         Ok(Arrival {
             assignment,

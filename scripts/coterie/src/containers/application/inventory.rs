@@ -9,18 +9,21 @@ use sched::spec::{Group, ImageReference, Specification};
 use serde_json::{Value, json};
 
 use crate::containers::catalog::Catalog;
-use crate::containers::settings;
+use crate::containers::{needs, settings};
 
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(super) images: Catalog,
     pub(super) groups: BTreeMap<Name, Group>,
     pub(super) containers: BTreeMap<Name, Specification>,
+    /// Whether the cluster accepts CPU limits.
+    pub(super) has_cpu_limits: bool,
 }
 
 impl Inventory {
     pub(crate) fn fetch(nodes: &mut Nodes<'_>) -> anyhow::Result<Inventory> {
         let mut all = Inventory { images: Catalog::fetch(nodes)?, ..Inventory::default() };
+        all.has_cpu_limits = needs::has_cpu_limits(nodes)?;
         for name in names(nodes, "groups")? {
             let group = match nodes.ask(&format!("/v1/groups/{name}"), None)? {
                 Answer::NotFound(_) => continue,

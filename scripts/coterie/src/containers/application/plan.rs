@@ -96,7 +96,7 @@ impl<'a> Plan<'a> {
 
     /// The names of each kind, with users before what they use.
     fn names(&self) -> [Names<'_>; 3] {
-        let Inventory { images, groups, containers } = &self.inventory;
+        let Inventory { images, groups, containers, .. } = &self.inventory;
         let file = self.file;
         let images = images.0.iter().flat_map(|it| &it.name);
         let containers = containers.keys();
@@ -250,11 +250,14 @@ impl<'a> Plan<'a> {
         }
         let has = |field| self.document.has(&["containers", name.as_str(), "resources", field]);
         let given = Given { memory: has("memory_bytes"), cpu: has("cpu_millis") };
-        let resources = &mut new.template.resources;
+        let template = &mut new.template;
+        if self.inventory.has_cpu_limits {
+            needs::lift_cpu_limit(template, given);
+        }
         let entry = self.inventory.images.find(&new.image);
         let digest = match (self.upload_for(&new.image), &new.image) {
             (Some(image), _) => {
-                needs::derive(resources, given, &mut |at| Ok(needs::header_at(&image.bytes, at)))?;
+                needs::derive(template, given, &mut |at| Ok(needs::header_at(&image.bytes, at)))?;
                 image.digest
             }
             (_, ImageReference::Named { name })
@@ -264,7 +267,7 @@ impl<'a> Plan<'a> {
             }
             _ => {
                 let entry = entry.context("the cluster has no image with this digest")?;
-                needs::derive(resources, given, &mut |at| entry.header_at(self.cluster, at))?;
+                needs::derive(template, given, &mut |at| entry.header_at(self.cluster, at))?;
                 entry.digest
             }
         };
@@ -272,6 +275,9 @@ impl<'a> Plan<'a> {
         if let Some(change) =
             settings::change(name.as_str(), self.inventory.containers.get(name), &new)
         {
+            if let Some(warning) = needs::cpu_warning(name.as_str(), &new.template) {
+                eprintln!("{warning}");
+            }
             self.changes.push(change);
             self.containers.insert(name, new);
         }

@@ -1,5 +1,6 @@
 //! Servers on a host without spare processor time, and on a node without a majority.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
@@ -108,4 +109,44 @@ pub fn without_majority(world: &mut World) -> Result<()> {
         wait_for_output(cluster, &["logs", "usual"], "lost its")?;
     }
     Ok(())
+}
+
+/// Replicas share the processor by their requests, and use idle time up to their limits.
+pub fn cpu_shares(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = &world.boot(&["--append", "1:coterie.zone=edge"])?;
+    let start = |name, options: &str| {
+        cluster.run(&worker(name, &format!("--no-port --label zone=edge {options} compute")))
+    };
+    start("small", "")?;
+    let alone = shares(cluster)?["small/1"];
+    println!("a replica with the default settings gets {alone:.3} of the time");
+    ensure!(alone >= 0.9, "it has got only {alone:.3} of the time");
+
+    cluster.run(&["rm", "small"])?;
+    start("one", "--cpu 100 --cpu-limit 0")?;
+    start("three", "--cpu 300 --cpu-limit 0")?;
+    let both = shares(cluster)?;
+    let ratio = both["three/1"] / both["one/1"];
+    println!("requests of 100 and 300 get shares of 1 : {ratio:.2}");
+    ensure!((ratio / 3.0 - 1.0).abs() <= 0.15, "the shares are {both:?}");
+    Ok(())
+}
+
+/// The part of the next seconds for which each replica of node 1 executes.
+fn shares(cluster: &Cluster) -> Result<BTreeMap<String, f64>> {
+    let times = || -> Result<BTreeMap<String, f64>> {
+        let status = cluster.json(1, "/v1/schedule")?;
+        let replicas = status["replicas"].as_array().context("no replicas")?;
+        let time = |it: &Value| Some((it["replica"].as_str()?.into(), it["cpu_us"].as_f64()?));
+        replicas.iter().map(|it| time(it).context("a replica has no processor time")).collect()
+    };
+    let (before, started) = (times()?, clock::now());
+    wait::sleep(Duration::from_secs(5))?;
+    let (after, elapsed_us) = (times()?, started.elapsed().as_micros() as f64);
+    let share = |(name, time): (String, f64)| {
+        let share = (after.get(&name)? - time) / elapsed_us;
+        Some((name, share))
+    };
+    Ok(before.into_iter().filter_map(share).collect())
 }
