@@ -12,6 +12,7 @@ import { card, data, empty, field, form, note, table, when } from "./widgets.js"
 /** @typedef {{keys: {key: string, version: number, bytes: number}[], cursor: string | null}} Page */
 
 const SHOWN_CHARACTERS = 16_384;
+const PAGE_KEYS_MIN = 20;
 
 /** @param {string} key */
 const pathOf = (key) => `/v1/kv/${encodeURIComponent(key)}`;
@@ -23,18 +24,40 @@ const DOTS_PROBLEM = "A browser cannot address this key. Use the shell.";
 export function keys() {
   const [prefix, cursor, key] = ["prefix", "cursor", "key"].map(parameter);
   const commit = statusOf(source())?.commit_index;
-  /** @type {import("./store.js").Answer<Page>} */
-  const page = load(source(), `/v1/kv${queryString({ prefix, cursor })}`, commit);
+  const page = search(prefix, cursor, commit);
   const version = page.body?.keys.find((it) => it.key === key)?.version;
-  const search = form(
+  const searchForm = form(
     ({ prefix }) => go({ prefix, cursor: "" }),
     field("Prefix", { name: "prefix", value: prefix, maxlength: 1024 }),
     h("button", {}, "Search"),
   );
   return h("div.columns", {}, [
-    card("Keys", search, when(page, list)),
+    card("Keys", searchForm, when(page, list)),
     h("div.stack", {}, [key && value(key, version ?? commit), card("Write", writeForm())]),
   ]);
+}
+
+/**
+ * A node looks at a limited number of keys for each request. So this goes on until it has enough keys for a
+ * page, or has seen all.
+ * @param {string} prefix
+ * @param {string} first the cursor at which to begin
+ * @param {unknown} commit
+ * @returns {import("./store.js").Answer<Page>}
+ */
+function search(prefix, first, commit) {
+  /** @type {Page} */
+  const page = { keys: [], cursor: first };
+  do {
+    const path = `/v1/kv${queryString({ prefix, cursor: page.cursor ?? "" })}`;
+    // Searching a large store again after each write would keep the node busy.
+    /** @type {import("./store.js").Answer<Page>} */
+    const part = load(source(), path, page.cursor === first ? commit : 0);
+    if (!part.body) return part;
+    page.keys.push(...part.body.keys);
+    page.cursor = part.body.cursor;
+  } while (page.cursor && page.keys.length < PAGE_KEYS_MIN);
+  return { body: page };
 }
 
 /** @param {Page} page */
