@@ -48,7 +48,7 @@ pub(crate) const VERSION: u32 = {
     assert!(replica::ENCRYPTION_VERSION >= containers_service::VERSION);
     assert!(kv::machine::TYPES_VERSION >= replica::ENCRYPTION_VERSION);
     assert!(security::CERTIFICATES_VERSION >= kv::machine::TYPES_VERSION);
-    assert!(security::CERTIFICATES_VERSION >= containers_service::CPU_LIMITS_VERSION);
+    assert!(security::CERTIFICATES_VERSION >= containers_service::POOLS_VERSION);
     let (mut newest, mut service) = (security::CERTIFICATES_VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine

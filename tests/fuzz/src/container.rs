@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use base::{Duration, Instant};
 use wasi::{
-    Config, Limits, Output, Process, Program, Rate, Reply, Status, StreamId, Ticket, testing,
+    Config, Limits, Output, PoolLimits, Process, Program, Rate, Reply, Status, StreamId, Ticket,
+    testing,
 };
 
 use crate::input::Input;
@@ -81,6 +82,8 @@ const LINK_SHAPES: &[(&str, &str)] = &[
     ("fd_fdstat_set_rights", "dWs"),
 ];
 
+const POOL: PoolLimits = PoolLimits { instances: Some(3), memory_bytes: u64::MAX };
+
 pub(crate) fn limits() -> Limits {
     Limits {
         runtime: wasm::Limits { touched_bytes: 32_768, ..wasm::Limits::default() },
@@ -100,6 +103,7 @@ pub(crate) struct Container {
     pub(crate) now: Instant,
     /// Whether it runs in slices, and is replaced by its snapshot between them.
     is_restless: bool,
+    may_have_pool: bool,
     ticket: Ticket,
     /// What it has told its owner, without what a restored process repeats.
     pub(crate) history: Vec<String>,
@@ -125,7 +129,46 @@ impl Container {
         for (name, offset) in NAMES.iter().zip(0..) {
             testing::poke(&mut process, PATHS + 16 * offset, name.as_bytes());
         }
-        Container { process, now, is_restless, ticket: Ticket(0), history: Vec::new() }
+        Container {
+            process,
+            now,
+            is_restless,
+            may_have_pool: false,
+            ticket: Ticket(0),
+            history: Vec::new(),
+        }
+    }
+
+    /// As [`Container::step`], but the program often serves clients from a pool, and its instances may end.
+    pub(crate) fn step_in_pool(&mut self, input: &mut Input<'_>) {
+        const LISTENER: u64 = 3;
+        const JOIN: u64 = 256;
+        const BEGIN: u64 = 257;
+        const END: u64 = 258;
+        const PARK: u64 = 259;
+        self.may_have_pool = true;
+        let client = 5 + u64::from(input.below(2));
+        let (name, arguments) = match input.below(16) {
+            _ if testing::errno(&self.process).is_none() => return self.step(input),
+            _ if self.process.pool_status().is_none() => ("fd_advise", [LISTENER, 0, 0, JOIN]),
+            0..3 => ("sock_accept", [LISTENER, 0, RESULT, 0]),
+            3..6 => ("fd_advise", [client, 1, 0, BEGIN]),
+            6 => ("fd_advise", [client, 0, 0, END]),
+            7 => ("fd_advise", [client, 0, 0, PARK]),
+            8 => ("proc_exit", [1; 4]),
+            9 => {
+                self.process.end_an_instance();
+                return self.run();
+            }
+            10..13 => {
+                let streams = self.process.streams_mut();
+                return streams.connect(0).into_iter().for_each(|it| _ = streams.send(it, b"GET"));
+            }
+            13 => return self.now += Duration::from_secs(input.below(64).into()),
+            _ => return self.step(input),
+        };
+        testing::begin(&mut self.process, name, &arguments);
+        self.run();
     }
 
     /// One call or one action of the owner, and what follows from it.
@@ -135,18 +178,32 @@ impl Container {
         } else {
             self.act(input);
         }
+        self.run();
+    }
+
+    fn run(&mut self) {
         let end = self.process.fuel_used() + 2_500;
+        self.allow_pool();
         for slice in [1, 7, 150, 300].into_iter().filter(|_| self.is_restless) {
             self.process.run(slice.min(end.saturating_sub(self.process.fuel_used())), self.now);
         }
-        if self.is_restless {
+        // The owner of a pool keeps all instances together within the limit of one.
+        let touched_bytes = limits().runtime.touched_bytes;
+        if self.is_restless && self.process.usage().memory_bytes <= touched_bytes {
             self.process = testing::migrate(&mut self.process, limits(), self.now);
+            self.allow_pool();
         }
         let status = self.process.run(end.saturating_sub(self.process.fuel_used()), self.now);
         assert!(status != Status::Runnable || self.process.fuel_used() >= end);
         assert!(self.process.poll_timeout().is_none_or(|timeout| timeout > self.now));
         self.drain();
         self.process.check_invariants();
+    }
+
+    fn allow_pool(&mut self) {
+        if self.may_have_pool {
+            self.process.allow_pool(POOL);
+        }
     }
 
     fn drain(&mut self) {

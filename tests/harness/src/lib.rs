@@ -19,6 +19,7 @@ pub mod screen;
 pub mod session;
 pub mod tcp;
 pub mod threads;
+pub mod traffic;
 pub mod wait;
 pub mod workloads;
 

@@ -17,6 +17,7 @@ use wasm::SnapshotError::{Damaged, OtherModule};
 
 use crate::capture::RECORD_FOLLOWS;
 use crate::config::Limits;
+use crate::pool;
 use crate::process::Process;
 use crate::program::Program;
 use crate::record::Result;
@@ -49,7 +50,12 @@ impl<'a> Archive<'a> {
                 let digest = Digest(*record.last_chunk().ok_or(Damaged)?);
                 return Ok(Archive { image, chunks, record, digest });
             }
-            chunks.insert(index, reader.bytes(CHUNK_BYTES)?.try_into().map_err(|_| Damaged)?);
+            let bytes = reader.bytes(CHUNK_BYTES)?.try_into().map_err(|_| Damaged)?;
+            if index == pool::DIRECTORY {
+                let earlier = chunks.get(&index).copied();
+                chunks.retain(|other, _| pool::outlasts(*other, earlier, bytes));
+            }
+            chunks.insert(index, bytes);
         }
     }
 

@@ -2,15 +2,17 @@
 
 use alloc::vec::Vec;
 
-use base::limits::{KEY_MAX_BYTES, WASI_LISTENERS_MAX, WASI_VALUES_MAX_BYTES};
+use base::limits::{KEY_MAX_BYTES, WASI_LISTENERS_MAX};
 use wasm::SnapshotError::Damaged;
 
+use crate::config::Limits;
 use crate::errno::{Errno, require};
 use crate::files::{Files, Inode, Kind, ROOT, is_key};
 use crate::heap::{self, OutOfMemory};
 use crate::record::{self, Loader, Saver, check};
 use crate::rights::{self, Rights};
 use crate::streams::StreamId;
+use crate::worker::Slot;
 
 /// Bits of [`Descriptor::flags`]. The other three ask for synchronous writes, which all writes are.
 pub(crate) const APPEND: u8 = 1;
@@ -25,6 +27,8 @@ pub(crate) struct Descriptor {
     pub(crate) rights: Rights,
     /// The most that a descriptor gets which is opened or accepted through it.
     pub(crate) inheritable: Rights,
+    /// The worker that has opened it. Unless it [is shared](Self::is_shared), it ends with that worker.
+    pub(crate) opener: Slot,
 }
 
 pub(crate) enum Target {
@@ -68,7 +72,17 @@ impl Descriptor {
         inheritable: Rights,
         unwanted: Rights,
     ) -> Descriptor {
-        Descriptor { target, offset: 0, flags, rights: inheritable & !unwanted, inheritable }
+        let rights = inheritable & !unwanted;
+        Descriptor { target, offset: 0, flags, rights, inheritable, opener: 0 }
+    }
+
+    /// Whether it is one of those with which the process has started, and which all workers use.
+    pub(crate) fn is_shared(&self) -> bool {
+        match self.target {
+            Target::Nothing | Target::Log | Target::Listener(_) => true,
+            Target::Directory { is_preopened, .. } => is_preopened,
+            Target::Stream(_) | Target::File(_) | Target::Device(_) | Target::Key(_) => false,
+        }
     }
 
     pub(crate) fn may(&self, rights: Rights) -> bool {
@@ -95,7 +109,7 @@ impl Descriptor {
             let mut next = || l.count(rights::ALL as usize, "rights") as Rights;
             (next(), next())
         };
-        Ok(Descriptor { target, offset, flags, rights, inheritable })
+        Ok(Descriptor { target, offset, flags, rights, inheritable, opener: 0 })
     }
 
     fn key(&self) -> Option<&OpenKey> {
@@ -107,10 +121,12 @@ pub(crate) struct Descriptors {
     /// The last one is open.
     slots: Vec<Option<Descriptor>>,
     slots_max: usize,
+    /// The limit on the values of all open keys together.
+    value_bytes_max: usize,
 }
 
 impl Descriptors {
-    pub(crate) fn new(listeners: usize, slots_max: usize) -> Result<Descriptors, OutOfMemory> {
+    pub(crate) fn new(listeners: usize, limits: &Limits) -> Result<Descriptors, OutOfMemory> {
         let mut slots = Vec::new();
         heap::reserve(&mut slots, listeners + 4)?;
         for fd in 0..listeners + 4 {
@@ -123,7 +139,11 @@ impl Descriptors {
             let unwanted = if matches!(target, Target::Log) { rights::READ } else { rights::WRITE };
             slots.push(Some(Descriptor::new(target, 0, rights::ALL, unwanted)));
         }
-        Ok(Descriptors { slots, slots_max })
+        Ok(Descriptors {
+            slots,
+            slots_max: limits.descriptors,
+            value_bytes_max: limits.value_bytes(),
+        })
     }
 
     /// The number after the highest open descriptor.
@@ -133,6 +153,18 @@ impl Descriptors {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Descriptor> {
         self.slots.iter().flatten()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Descriptor> {
+        self.slots.iter_mut().flatten()
+    }
+
+    /// The streams that are open, with the workers that have opened or accepted them.
+    pub(crate) fn streams(&self) -> impl Iterator<Item = (Slot, StreamId)> {
+        self.iter().filter_map(|it| match it.target {
+            Target::Stream(id) => Some((it.opener, id)),
+            _ => None,
+        })
     }
 
     pub(crate) fn get(&self, fd: u64) -> Result<&Descriptor, Errno> {
@@ -152,11 +184,11 @@ impl Descriptors {
     }
 
     /// Uses a number that is vacant, or was open a moment ago.
-    pub(crate) fn put(&mut self, fd: u64, descriptor: Descriptor) {
+    pub(crate) fn put(&mut self, fd: u64, descriptor: Descriptor, opener: Slot) {
         while self.slots.len() <= fd as usize {
             self.slots.push(None);
         }
-        self.slots[fd as usize] = Some(descriptor);
+        self.slots[fd as usize] = Some(Descriptor { opener, ..descriptor });
     }
 
     pub(crate) fn take(&mut self, fd: u64) -> Result<Descriptor, Errno> {
@@ -169,7 +201,7 @@ impl Descriptors {
     /// By how many bytes the values of the open keys may still grow, or `None` if they are too large.
     pub(crate) fn room_for_values(&self) -> Option<usize> {
         let used = self.iter().filter_map(Descriptor::key).map(|open| open.value.len()).sum();
-        WASI_VALUES_MAX_BYTES.checked_sub(used)
+        self.value_bytes_max.checked_sub(used)
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -204,14 +236,18 @@ impl Descriptors {
         }
     }
 
-    pub(crate) fn load(l: &mut Loader<'_>, slots_max: usize) -> record::Result<Descriptors> {
+    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> record::Result<Descriptors> {
         let mut slots = Vec::new();
-        let mut room = WASI_VALUES_MAX_BYTES;
-        for _ in 0..l.count(slots_max, "descriptors") {
+        let mut room = limits.value_bytes();
+        for _ in 0..l.count(limits.descriptors, "descriptors") {
             let slot = if l.flag() { Some(Descriptor::load(l, &mut room)?) } else { None };
             heap::push(&mut slots, slot)?;
         }
-        Ok(Descriptors { slots, slots_max })
+        Ok(Descriptors {
+            slots,
+            slots_max: limits.descriptors,
+            value_bytes_max: limits.value_bytes(),
+        })
     }
 
     pub(crate) fn check(&self, files: &Files) -> record::Result<()> {

@@ -22,6 +22,13 @@ pub(crate) fn push<T>(vec: &mut Vec<T>, item: T) -> Result<(), OutOfMemory> {
     Ok(())
 }
 
+/// Without room for further items, for vectors of large items that rarely grow.
+pub(crate) fn push_exactly<T>(vec: &mut Vec<T>, item: T) -> Result<(), OutOfMemory> {
+    vec.try_reserve_exact(1).map_err(|_| OutOfMemory)?;
+    vec.push(item);
+    Ok(())
+}
+
 /// No bytes, with room for exactly `capacity`.
 pub(crate) fn buffer(capacity: usize) -> Result<Vec<u8>, OutOfMemory> {
     let mut bytes = Vec::new();

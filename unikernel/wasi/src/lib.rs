@@ -5,6 +5,7 @@
 //!
 //! - A [`Program`] is a checked module with its files. All containers of an image share it.
 //! - A [`Process`] runs for a given amount of fuel. What it needs from outside is an [`Output`].
+//! - A process that serves HTTP may have a pool of instances, within [`PoolLimits`].
 //! - Its [`Streams`] are numbered byte streams, which its owner connects to clients and services.
 //! - [`Process::take_chunk`] and [`Process::save_state`] produce a snapshot, and a [`Restorer`] checks it.
 //! - A [`Capture`] takes one from a running process in parts, and an [`Archive`] is one as a file.
@@ -24,6 +25,7 @@ mod files;
 mod heap;
 mod log;
 mod meter;
+mod pool;
 mod process;
 mod program;
 mod random;
@@ -35,6 +37,7 @@ mod streams;
 mod system;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod worker;
 
 pub use archive::Archive;
 pub use capture::Capture;
@@ -42,6 +45,7 @@ pub use config::{Config, Limits, StartError};
 pub use files::{ImageError, append_files};
 pub use log::Log;
 pub use meter::{Rate, Usage};
+pub use pool::{PoolLimits, PoolStatus};
 pub use process::{Output, Process, Status};
 pub use program::{Program, ProgramError};
 pub use snapshot::Restorer;

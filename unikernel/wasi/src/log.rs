@@ -42,6 +42,11 @@ impl Log {
         self.start = end - self.ring.len() as u64;
     }
 
+    /// Whether the last line has no end yet.
+    pub(crate) fn is_within_line(&self) -> bool {
+        self.ring.back().is_some_and(|byte| *byte != b'\n')
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
         self.ring.capacity()
     }

@@ -39,11 +39,20 @@ pub struct Usage {
     pub unsupported_calls: u64,
 }
 
+impl Usage {
+    /// The sum of all kinds of memory.
+    pub fn total_bytes(&self) -> u64 {
+        self.memory_bytes + self.table_bytes + self.file_bytes + self.system_bytes
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Meter {
     pub(crate) cpu: Bucket,
     pub(crate) bandwidth: Bucket,
-    /// The fuel of calls; the instance counts that of instructions.
+    /// The fuel of the instructions of all instances that the process has had. It is saved with those.
+    pub(crate) instruction_fuel: u64,
+    /// The fuel of calls.
     pub(crate) call_fuel: u64,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
@@ -63,6 +72,10 @@ impl Meter {
     pub(crate) fn new(limits: &Limits) -> Meter {
         let bucket = |rate| Bucket { rate, ..Bucket::default() };
         Meter { cpu: bucket(limits.cpu), bandwidth: bucket(limits.bandwidth), ..Meter::default() }
+    }
+
+    pub(crate) fn fuel_used(&self) -> u64 {
+        self.instruction_fuel + self.call_fuel
     }
 
     pub(crate) fn note_in(&mut self, bytes: usize) {

@@ -1,19 +1,22 @@
 //! A running program, as its owner sees it.
 
 use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 
 use base::Instant;
-use wasm::{CHUNK_BYTES, Instance, StackFrame, Stop, Trap, Value};
+use wasm::{CHUNK_BYTES, StackFrame, Stop, Trap};
 
-use crate::calls::{Arguments, Context, Halt};
 use crate::config::{Config, StartError};
+use crate::heap;
 use crate::log::Log;
 use crate::meter::Usage;
 use crate::program::Program;
 use crate::store::{Reply, ReplyError, Request, Ticket};
 use crate::streams::{StreamId, Streams};
-use crate::system::{Call, System};
+use crate::system::System;
+use crate::worker::{Phase, Worker};
 
 /// What a process can do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,21 +64,13 @@ pub enum Output<'a> {
     },
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// The module's segments and its start function.
-    Initializing,
-    /// `_start`.
-    Running,
-    /// The program has ended with this code. The process has ended once its descriptors are closed.
-    Exiting(u32),
-}
-
-/// An instance of a program, with its descriptors, files, streams, clocks and output.
+/// A running program, with its descriptors, files, streams, clocks and output.
 pub struct Process {
     pub(crate) program: Rc<Program>,
-    pub(crate) instance: Instance,
-    pub(crate) phase: Phase,
+    /// Invariant: sorted by slot, and not empty. Only a pool has more than one.
+    pub(crate) workers: Vec<Worker>,
+    /// The index of the worker whose turn it is.
+    pub(crate) current: usize,
     pub(crate) system: System,
 }
 
@@ -91,10 +86,11 @@ impl Process {
         now: Instant,
     ) -> Result<Process, StartError> {
         config.check()?;
-        let instance = Instance::new(program.module().clone(), config.limits.runtime);
-        let instance = instance.map_err(StartError::Instance)?;
+        let first = Worker::new(&program, config.limits.runtime, 0, 0);
+        let mut workers = Vec::new();
+        heap::push_exactly(&mut workers, first.map_err(StartError::Instance)?)?;
         let system = System::new(&program, config, seed, now)?;
-        Ok(Process { program, instance, phase: Phase::Initializing, system })
+        Ok(Process { program, workers, current: 0, system })
     }
 
     /// Gives a process that has not run yet its own copy of a secret, as `/run/secrets/NAME`.
@@ -114,9 +110,15 @@ impl Process {
         let end = self.fuel_used().saturating_add(fuel);
         while self.status() == Status::Runnable && self.fuel_used() < end {
             let before = self.fuel_used();
-            self.step((end - before).min(self.system.meter.cpu.available()));
+            let fuel = (end - before).min(self.system.meter.cpu.available());
+            if self.has_pool() {
+                self.step_pool(fuel)
+            } else {
+                self.step(fuel)
+            }
             self.system.meter.cpu.spend(self.fuel_used() - before);
         }
+        self.attribute_store_call();
         self.status()
     }
 
@@ -128,10 +130,10 @@ impl Process {
 
     /// What it can do, as of the latest `now`.
     pub fn status(&self) -> Status {
-        match (self.phase, self.instance.status()) {
+        match (self.worker().phase, self.worker().instance.status()) {
             (_, Stop::Trap(trap)) => Status::Trapped(trap),
             (Phase::Exiting(code), _) if self.system.descriptors.end() == 0 => Status::Exited(code),
-            _ if self.system.delay() == Some(0) && self.system.meter.cpu.available() > 0 => {
+            _ if self.delay() == Some(0) && self.system.meter.cpu.available() > 0 => {
                 Status::Runnable
             }
             _ => Status::Waiting,
@@ -140,7 +142,7 @@ impl Process {
 
     /// When to run a process that is [waiting](Status::Waiting), if nothing else happens before.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let delay = self.system.delay().filter(|_| self.status() == Status::Waiting)?;
+        let delay = self.delay().filter(|_| self.status() == Status::Waiting)?;
         Some(self.system.clock.after(delay.max(self.system.meter.cpu.delay().unwrap_or(0))))
     }
 
@@ -162,7 +164,15 @@ impl Process {
         let bytes = self.system.store.handle_reply(ticket, reply)?;
         self.system.advance(now);
         self.system.meter.note_in(bytes);
-        self.system.call.is_blocked = false;
+        let user = self.system.store.user;
+        match self.workers.iter_mut().find(|worker| Some(worker.task.slot) == user) {
+            Some(worker) => worker.wake(),
+            // The worker has ended meanwhile, and others may wait for the store.
+            None => {
+                self.system.store.take_answer();
+                self.system.streams.has_changed = true;
+            }
+        }
         Ok(())
     }
 
@@ -175,7 +185,7 @@ impl Process {
     pub fn handle_calendar(&mut self, unix_nanos: u64, now: Instant) {
         self.system.advance(now);
         self.system.clock.origin = unix_nanos.saturating_sub(self.system.clock.monotonic);
-        self.system.call.is_blocked = false;
+        self.workers.iter_mut().for_each(Worker::wake);
     }
 
     /// Whether it has ever [waited](Streams::has_waited_on) on any listener, which makes it a server.
@@ -200,12 +210,17 @@ impl Process {
 
     /// The active calls, from the innermost outwards. After a trap, those that were active then.
     pub fn stack_trace(&self) -> impl Iterator<Item = StackFrame<'_>> {
-        self.instance.stack_trace()
+        self.worker().instance.stack_trace()
+    }
+
+    /// An indented line for each of the innermost calls. Each line begins with its line break.
+    pub fn describe_stack(&self) -> String {
+        self.worker().describe_stack()
     }
 
     /// All fuel that it has used. It does not depend on the slices.
     pub fn fuel_used(&self) -> u64 {
-        self.instance.fuel_used() + self.system.meter.call_fuel
+        self.system.meter.fuel_used()
     }
 
     /// What it has used. This visits its descriptors, streams and inodes.
@@ -213,8 +228,8 @@ impl Process {
         let meter = &self.system.meter;
         Usage {
             fuel: self.fuel_used(),
-            memory_bytes: self.instance.memory().touched_bytes(),
-            table_bytes: self.instance.table_bytes(),
+            memory_bytes: self.workers.iter().map(Worker::written_bytes).sum(),
+            table_bytes: self.workers.iter().map(Worker::table_bytes).sum(),
             file_bytes: (self.system.files.blocks.used() * CHUNK_BYTES) as u64,
             system_bytes: self.system.heap_bytes() as u64,
             bytes_in: meter.bytes_in,
@@ -231,54 +246,34 @@ impl Process {
         assert_eq!(self.check(), Ok(()));
     }
 
+    /// The worker whose turn it is.
+    pub(crate) fn worker(&self) -> &Worker {
+        &self.workers[self.current]
+    }
+
+    /// In how many nanoseconds it can go on, or `None` if it waits only for the owner.
+    fn delay(&self) -> Option<u64> {
+        if self.has_pool() {
+            self.pool_delay()
+        } else if self.system.streams.has_changed && !self.system.store.is_waiting() {
+            Some(0)
+        } else {
+            self.worker().delay(&self.system)
+        }
+    }
+
     fn step(&mut self, fuel: u64) {
-        match (self.phase, self.instance.status()) {
-            (Phase::Exiting(_), _) => self.enter_call(None),
-            (_, Stop::HostCall { import }) => self.enter_call(Some(import)),
-            _ => _ = self.instance.run(fuel),
-        }
-        match (self.phase, self.instance.status()) {
-            (Phase::Initializing, Stop::Returned) => {
-                self.phase = Phase::Running;
-                self.instance.call(self.program.start, &[]).expect("the program was checked");
-            }
-            (Phase::Running, Stop::Returned) => self.phase = Phase::Exiting(0),
-            _ => {}
-        }
-        if let Stop::Trap(_) = self.instance.status() {
+        self.workers[self.current].step(&self.program, &mut self.system, fuel);
+        self.close_all_after_trap();
+    }
+
+    pub(crate) fn close_all_after_trap(&mut self) {
+        if let Stop::Trap(_) = self.worker().instance.status() {
             for fd in (0..self.system.descriptors.end() as u64).rev() {
                 if let Ok(descriptor) = self.system.descriptors.take(fd) {
                     self.system.release(descriptor, true);
                 }
             }
-        }
-    }
-
-    /// Does one step of the call of an import, or else of closing the highest descriptor.
-    fn enter_call(&mut self, import: Option<u32>) {
-        let mut arguments = Arguments::default();
-        for (argument, value) in arguments.iter_mut().zip(self.instance.arguments()) {
-            *argument = value.to_bits();
-        }
-        let fuel_used = self.fuel_used();
-        let context = Context::new(self.instance.memory_mut(), &mut self.system, fuel_used);
-        let errno = match context.enter(import.map(|it| self.program.function(it)), arguments) {
-            Ok(()) => Some(0),
-            Err(Halt::Error(errno)) => Some(errno as i32),
-            Err(Halt::Continue | Halt::Block) => return,
-            Err(Halt::Trap(trap)) => {
-                self.instance.abort_with(trap);
-                None
-            }
-            Err(Halt::Exit(code)) => {
-                self.phase = Phase::Exiting(code);
-                None
-            }
-        };
-        self.system.call = Call::default();
-        self.system.store.take_answer();
-        if let (Some(errno), Some(_)) = (errno, import) {
-            self.instance.resume(&[Value::I32(errno)]).expect("the program was checked");
         }
     }
 }

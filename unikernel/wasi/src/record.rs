@@ -49,6 +49,11 @@ impl Saver {
         self.tag(flag.into())
     }
 
+    pub(crate) fn optional(&mut self, number: Option<u64>) -> &mut Saver {
+        self.flag(number.is_some());
+        number.into_iter().fold(self, Saver::number)
+    }
+
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Saver {
         self.count(bytes.len()).raw(bytes)
     }
@@ -124,6 +129,10 @@ impl<'a> Loader<'a> {
     #[inline(never)]
     pub(crate) fn flag(&mut self) -> bool {
         self.reader.bool().unwrap_or_else(|_| self.fail(Damaged))
+    }
+
+    pub(crate) fn optional(&mut self) -> Option<u64> {
+        self.flag().then(|| self.number())
     }
 
     #[inline(never)]

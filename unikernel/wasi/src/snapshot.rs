@@ -6,6 +6,9 @@
 //!          blocks, and the digest of everything before it
 //! ```
 //!
+//! The record of a pool has a later version. It has a list of workers in place of the instance and its phase,
+//! and the state of the pool in front of the digest.
+//!
 //! Equal states have equal records, however they were sliced and wherever they ran.
 
 use alloc::rc::Rc;
@@ -15,17 +18,21 @@ use core::fmt;
 use base::Instant;
 use crypto::Digest;
 use wasm::SnapshotError::{Damaged, OtherVersion};
-use wasm::{CHUNK_BYTES, Chunks, Stop};
+use wasm::{CHUNK_BYTES, Chunks};
 
 use crate::config::{Limits, StartError};
 use crate::files::{Blocks, Files};
-use crate::process::{Phase, Process};
+use crate::heap;
+use crate::pool::{self, PoolChunks};
+use crate::process::Process;
 use crate::program::Program;
-use crate::record::{COUNTER_MAX, Loader, Result, Saver, check};
+use crate::record::{Loader, Result, Saver, check};
 use crate::system::System;
+use crate::worker::{Call, Worker};
 
 const MAGIC: &[u8; 4] = b"PSNP";
 const FORMAT_VERSION: u64 = 3;
+const POOL_FORMAT_VERSION: u64 = 4;
 
 /// The index of the first block of the files. The chunks of the largest memory end here.
 const FIRST_BLOCK: u32 = 1 << 20;
@@ -33,19 +40,28 @@ const FIRST_BLOCK: u32 = 1 << 20;
 impl Process {
     /// The first selected chunk from index `from` on, and its index. It no longer counts as changed.
     ///
-    /// Use it as [`wasm::Instance::take_chunk`]. The blocks of the files follow the memory.
+    /// Use it as [`wasm::Instance::take_chunk`]. The blocks of the files follow the memory, and the further
+    /// instances of a pool follow those.
     pub fn take_chunk(&mut self, which: Chunks, from: u32) -> Option<(u32, &[u8; CHUNK_BYTES])> {
-        self.instance.take_chunk(which, from).or_else(|| {
-            let from = from.saturating_sub(FIRST_BLOCK) as usize;
-            let (slot, bytes) = self.system.files.blocks.take(which, from)?;
-            Some((FIRST_BLOCK + slot as u32, bytes))
-        })
+        let System { files, pool, .. } = &mut self.system;
+        let has_first = usize::from(self.workers[0].task.slot == 0);
+        let (first, others) = self.workers.split_at_mut(has_first);
+        if let Some(chunk) = first.first_mut().and_then(|it| it.instance.take_chunk(which, from)) {
+            return Some(chunk);
+        }
+        if let Some((slot, bytes)) =
+            files.blocks.take(which, from.saturating_sub(FIRST_BLOCK) as usize)
+        {
+            return Some((FIRST_BLOCK + slot as u32, bytes));
+        }
+        pool.take_chunk(has_first == 1, others, which, from)
     }
 
     /// The total size in bytes of the chunks that [`Chunks::Changed`] selects.
     pub fn changed_bytes(&self) -> u64 {
         let blocks = self.system.files.blocks.changed() * CHUNK_BYTES;
-        self.instance.memory().changed_bytes() + blocks as u64
+        let memories = self.workers.iter().map(|worker| worker.instance.memory().changed_bytes());
+        memories.sum::<u64>() + blocks as u64 + self.system.pool.changed_bytes()
     }
 
     /// The digest of the complete state, which is also the end of its record.
@@ -65,26 +81,24 @@ impl Process {
     pub fn save_state(&mut self, now: Instant) -> Result<Vec<u8>> {
         self.system.advance(now);
         let mut saver = Saver::default();
-        let s = saver.raw(MAGIC).number(FORMAT_VERSION).bytes(&self.instance.save_state()?);
-        match self.phase {
-            Phase::Initializing => s.tag(0),
-            Phase::Running => s.tag(1),
-            Phase::Exiting(code) => s.tag(2).number(code.into()),
-        };
-        self.system.save(s);
+        let s = saver.raw(MAGIC);
+        if self.has_pool() {
+            self.save_workers(s.number(POOL_FORMAT_VERSION))?;
+        } else {
+            self.workers[0].save_execution(s.number(FORMAT_VERSION))?;
+        }
+        let call = if self.has_pool() { Call::default() } else { self.workers[0].task.call };
+        self.system.save(s, &call);
+        if self.has_pool() {
+            self.save_pool(s);
+        }
         let digest = Digest::of(s.written());
         s.raw(&digest.0);
         saver.finish()
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        let has_call = matches!(self.phase, Phase::Exiting(_))
-            || matches!(self.instance.status(), Stop::HostCall { .. });
-        let is_blocked = self.system.call.is_blocked || self.system.store.is_waiting();
-        check(has_call || !is_blocked, "pending call")?;
-        let has_trapped = matches!(self.instance.status(), Stop::Trap(_));
-        check(!has_trapped || self.system.descriptors.end() == 0, "descriptor")?;
-        check(self.instance.fuel_used() < COUNTER_MAX, "counter")?;
+        self.check_workers()?;
         self.system.check()
     }
 }
@@ -93,7 +107,7 @@ impl Process {
 pub struct Restorer {
     program: Rc<Program>,
     limits: Limits,
-    instance: wasm::Restorer,
+    workers: PoolChunks,
     blocks: Blocks,
 }
 
@@ -104,19 +118,21 @@ impl Restorer {
     /// If the limits are invalid, or the program does not fit them.
     pub fn new(program: Rc<Program>, limits: Limits) -> core::result::Result<Restorer, StartError> {
         limits.check()?;
-        let instance = wasm::Restorer::new(program.module().clone(), limits.runtime);
-        let instance = instance.map_err(StartError::Instance)?;
-        Ok(Restorer { program, limits, instance, blocks: Blocks::new(limits.file_bytes) })
+        let first = wasm::Restorer::new(program.module().clone(), limits.runtime);
+        let workers = PoolChunks::new(first.map_err(StartError::Instance)?, limits.runtime)?;
+        Ok(Restorer { program, limits, workers, blocks: Blocks::new(limits.file_bytes) })
     }
 
-    /// Stores and hashes a chunk. Chunks may come in any order; a later copy replaces an earlier one.
+    /// Stores and hashes a chunk. A later copy replaces an earlier one. Chunks may come in any order, except
+    /// that those of a pool come in the order in which they were taken, or in that of their indices.
     ///
     /// # Errors
     /// If it exceeds a limit, or the allocator has no room.
     pub fn put_chunk(&mut self, index: u32, bytes: &[u8; CHUNK_BYTES]) -> Result<()> {
-        match index.checked_sub(FIRST_BLOCK) {
-            Some(slot) => self.blocks.restore(slot as usize, bytes),
-            None => self.instance.put_chunk(index, bytes),
+        if index >= FIRST_BLOCK && !pool::INDICES.contains(&index) {
+            self.blocks.restore((index - FIRST_BLOCK) as usize, bytes)
+        } else {
+            self.workers.put(&self.program, index, bytes)
         }
     }
 
@@ -125,31 +141,40 @@ impl Restorer {
     /// # Errors
     /// If the snapshot is damaged, foreign, impossible or too large.
     pub fn finish(self, record: &[u8], now: Instant) -> Result<Process> {
-        let Restorer { program, limits, instance, blocks } = self;
+        let Restorer { program, limits, workers: mut chunks, blocks } = self;
         let (contents, digest) = record.split_last_chunk().ok_or(Damaged)?;
         let mut loader = Loader::new(contents.strip_prefix(MAGIC).ok_or(Damaged)?);
         let l = &mut loader;
         let version = l.number();
         l.is_version_2 = version == 2;
-        if version != FORMAT_VERSION && !l.is_version_2 {
+        let has_pool = version == POOL_FORMAT_VERSION;
+        if version != FORMAT_VERSION && !l.is_version_2 && !has_pool {
             return l.outcome().and(Err(OtherVersion));
         }
-        let instance = instance.finish(l.slice(usize::MAX, "the record"))?;
-        let phase = match l.tag() {
-            0 => Phase::Initializing,
-            1 => Phase::Running,
-            2 => Phase::Exiting(l.number().try_into().map_err(|_| Damaged)?),
-            _ => return Err(Damaged),
-        };
+        let mut workers = Vec::new();
+        if has_pool {
+            workers = Process::load_workers(l, &program, &mut chunks)?;
+        } else {
+            let worker = Worker::load_execution(l, chunks.take(&program, 0, 0)?)?;
+            heap::push_exactly(&mut workers, worker)?;
+        }
+        l.outcome().and(check(!workers.is_empty(), "instance"))?;
         let files = Files::new(program.image.clone(), limits.inodes, blocks);
-        let system = System::load(l, files, &limits, now);
+        let mut call = Call::default();
+        let system = System::load(l, &mut call, files, &limits, now);
         l.outcome()?;
-        let system = system?;
+        let mut process = Process { program, workers, current: 0, system: system? };
+        if has_pool {
+            process.load_pool(l)?;
+            l.outcome()?;
+        } else {
+            process.workers[0].task.call = call;
+            process.system.meter.instruction_fuel = process.worker().instance.fuel_used();
+        }
         // Hashing comes last: until it is parsed, only the sender bounds the length of the record.
         if !l.is_at_end() || Digest::of(contents) != Digest(*digest) {
             return Err(Damaged);
         }
-        let process = Process { program, instance, phase, system };
         process.check().map(|()| process)
     }
 }

@@ -2,14 +2,16 @@
 
 use alloc::vec::Vec;
 
-use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX, WASI_VALUES_MAX_BYTES};
+use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX};
 use wasm::SnapshotError::Damaged;
 
+use crate::config::Limits;
 use crate::errno::{Errno, require};
 use crate::files::is_key;
 use crate::heap::{self, OutOfMemory};
 use crate::process::Output;
 use crate::record::{self, Loader, Saver};
+use crate::worker::Slot;
 
 /// Numbers the requests of a process from 1, on any machine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -112,6 +114,10 @@ pub(crate) struct Store {
     /// Whether the owner has seen the request. This is not saved.
     is_reported: bool,
     pub(crate) page: Page,
+    /// The worker whose pending call may use the exchange and the page. Others wait until that call is over.
+    pub(crate) user: Option<Slot>,
+    /// The size of the largest value that the process can have open.
+    pub(crate) value_bytes_max: usize,
 }
 
 /// The current page of a listing of `/kv`. The default is the empty page before the first one.
@@ -125,6 +131,37 @@ pub(crate) struct Page {
 }
 
 impl Store {
+    pub(crate) fn new(limits: &Limits) -> Store {
+        Store { value_bytes_max: limits.value_bytes(), ..Store::default() }
+    }
+
+    /// Whether a worker could [claim](Self::claim) it. The request of an ended worker is awaited first.
+    pub(crate) fn is_free(&self) -> bool {
+        self.user.is_none() && !self.is_waiting()
+    }
+
+    /// Reserves it for the pending call of a worker, if that is possible now.
+    pub(crate) fn claim(&mut self, slot: Slot) -> bool {
+        if self.is_free() {
+            self.user = Some(slot);
+        }
+        self.user == Some(slot)
+    }
+
+    /// Ends the reservation of a worker, and returns whether it had one.
+    pub(crate) fn leave(&mut self, slot: Slot) -> bool {
+        let was_user = self.user.take_if(|user| *user == slot).is_some();
+        if was_user && !self.is_waiting() {
+            self.exchange = Exchange::Idle;
+        }
+        was_user
+    }
+
+    /// Whether this worker waits for a reply.
+    pub(crate) fn keeps_waiting(&self, slot: Slot) -> bool {
+        self.is_waiting() && self.user == Some(slot)
+    }
+
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.exchange, Exchange::Asked(_))
     }
@@ -161,7 +198,7 @@ impl Store {
         let (answer, bytes) = match (operation, reply) {
             (Put | Create | Append | Overwrite(_) | Delete, Reply::Done) => (Ok(Vec::new()), 0),
             (Get, Reply::Value(value)) => {
-                let fits = require(value.len() <= WASI_VALUES_MAX_BYTES, Errno::Fbig);
+                let fits = require(value.len() <= self.value_bytes_max, Errno::Fbig);
                 (fits.and_then(|()| Ok(heap::copy(value)?)), value.len())
             }
             (List, Reply::Keys { keys, cursor })
@@ -206,12 +243,13 @@ impl Store {
         page.keys.iter().fold(s, |s, key| s.bytes(key));
     }
 
-    pub(crate) fn load(l: &mut Loader<'_>) -> record::Result<Store> {
+    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> record::Result<Store> {
+        let value_bytes_max = limits.value_bytes();
         let ticket = l.counter();
         let exchange = match l.tag() {
             0 => Exchange::Idle,
-            1 => Exchange::Asked(Request::load(l)?),
-            2 => Exchange::Answered(Ok(l.bytes(WASI_VALUES_MAX_BYTES, "values"))),
+            1 => Exchange::Asked(Request::load(l, value_bytes_max)?),
+            2 => Exchange::Answered(Ok(l.bytes(value_bytes_max, "values"))),
             3 => {
                 let number = l.tag();
                 Exchange::Answered(Err(*FAILURES
@@ -227,7 +265,9 @@ impl Store {
         for _ in 0..l.count(WASI_LISTED_KEYS_MAX, "keys") {
             heap::push(&mut page.keys, l.bytes(KEY_MAX_BYTES, "keys"))?;
         }
-        Ok(Store { ticket, exchange, is_reported: false, page })
+        // The record of a pool names the user later.
+        let user = (!matches!(exchange, Exchange::Idle)).then_some(0);
+        Ok(Store { ticket, exchange, is_reported: false, page, user, value_bytes_max })
     }
 }
 
@@ -257,19 +297,18 @@ impl Request {
         s.bytes(&self.key).bytes(&self.value)
     }
 
-    fn load(l: &mut Loader<'_>) -> record::Result<Request> {
+    fn load(l: &mut Loader<'_>, value_bytes_max: usize) -> record::Result<Request> {
         let operation = match l.tag() {
             0 => Operation::Get,
             1 => Operation::Put,
             2 => Operation::Create,
             3 => Operation::Append,
-            4 => Operation::Overwrite(l.count(WASI_VALUES_MAX_BYTES, "values") as u32),
+            4 => Operation::Overwrite(l.count(value_bytes_max, "values") as u32),
             5 => Operation::Delete,
             6 => Operation::List,
             _ => return Err(Damaged),
         };
-        let (key, value) =
-            (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(WASI_VALUES_MAX_BYTES, "values"));
+        let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(value_bytes_max, "values"));
         record::check(operation == Operation::List || is_key(&key), "key")?;
         Ok(Request { operation, key, value })
     }

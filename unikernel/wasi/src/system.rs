@@ -1,4 +1,4 @@
-//! Everything of a process that lies outside its instance.
+//! Everything of a process that lies outside its instances.
 
 use alloc::vec::Vec;
 
@@ -11,11 +11,13 @@ use crate::descriptors::{Descriptor, Descriptors, Target};
 use crate::files::{Blocks, Files, Inode};
 use crate::log::Log;
 use crate::meter::Meter;
+use crate::pool::Pool;
 use crate::program::Program;
 use crate::random::Random;
 use crate::record::{self, Loader, Saver, check};
 use crate::store::Store;
 use crate::streams::Streams;
+use crate::worker::{Call, Slot};
 
 pub(crate) struct System {
     /// Each string ends with a NUL.
@@ -23,7 +25,6 @@ pub(crate) struct System {
     pub(crate) environment: Vec<u8>,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
-    pub(crate) call: Call,
     pub(crate) meter: Meter,
     pub(crate) log: Log,
     pub(crate) log_bytes: usize,
@@ -31,22 +32,7 @@ pub(crate) struct System {
     pub(crate) streams: Streams,
     pub(crate) store: Store,
     pub(crate) files: Files,
-}
-
-/// How far the pending call has come. Its arguments are still on the instance's stack, and it is entered
-/// again from the top until it has a result. Calls do not rely on these numbers, which may be forged.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Call {
-    pub(crate) has_begun: bool,
-    /// The monotonic time of its first entry.
-    pub(crate) began: u64,
-    /// Usually the number of bytes that it has moved.
-    pub(crate) progress: u64,
-    /// The cookie of the next entry of a directory.
-    pub(crate) cursor: u64,
-    pub(crate) is_blocked: bool,
-    /// While it is blocked, the monotonic time at which to enter it again; `u64::MAX` for never.
-    pub(crate) deadline: u64,
+    pub(crate) pool: Pool,
 }
 
 impl System {
@@ -62,14 +48,14 @@ impl System {
             environment: config::join(config.environment, "the size of the environment")?,
             clock: Clock { monotonic: 0, origin: config.unix_nanos, anchor: now },
             random: Random { seed, counter: 0 },
-            call: Call::default(),
             meter: Meter::new(limits),
             log: Log::default(),
             log_bytes: limits.log_bytes,
-            descriptors: Descriptors::new(config.listeners, limits.descriptors)?,
+            descriptors: Descriptors::new(config.listeners, limits)?,
             streams: Streams::new(config.listeners, limits),
-            store: Store::default(),
+            store: Store::new(limits),
             files: Files::new(program.image.clone(), limits.inodes, Blocks::new(limits.file_bytes)),
+            pool: Pool::new(limits),
         })
     }
 
@@ -79,15 +65,10 @@ impl System {
         self.meter.bandwidth.refill(elapsed);
     }
 
-    /// In how many nanoseconds the pending call can go on, or `None` if it waits only for the owner.
-    pub(crate) fn delay(&self) -> Option<u64> {
-        if self.store.is_waiting() {
-            None
-        } else if !self.call.is_blocked || self.streams.has_changed {
-            Some(0)
-        } else {
-            let deadline = Some(self.call.deadline).filter(|it| *it != u64::MAX)?;
-            Some(deadline.saturating_sub(self.clock.monotonic))
+    /// A worker's call is over, so another worker may use the store.
+    pub(crate) fn leave_store(&mut self, slot: Slot) {
+        if self.store.leave(slot) && self.streams.is_pooled() {
+            self.streams.has_changed = true;
         }
     }
 
@@ -120,15 +101,15 @@ impl System {
             + self.streams.heap_bytes()
             + self.store.heap_bytes()
             + self.files.heap_bytes()
+            + self.pool.heap_bytes()
     }
 
-    pub(crate) fn save(&mut self, s: &mut Saver) {
-        let Call { has_begun, began, progress, cursor, is_blocked, deadline } = self.call;
+    /// `call` is that of the only worker. A pool saves the calls with its workers.
+    pub(crate) fn save(&mut self, s: &mut Saver, call: &Call) {
         s.bytes(&self.arguments).bytes(&self.environment);
         s.number(self.clock.monotonic).number(self.clock.origin);
         s.raw(&self.random.seed).number(self.random.counter);
-        s.flag(has_begun).number(began).number(progress).number(cursor);
-        s.flag(is_blocked).number(deadline);
+        call.save(s);
         self.meter.save(s);
         self.log.save(s);
         self.descriptors.save(s);
@@ -140,30 +121,29 @@ impl System {
     /// `files` has only its blocks so far. The result has yet to be [checked](Self::check).
     pub(crate) fn load(
         l: &mut Loader<'_>,
+        call: &mut Call,
         files: Files,
         limits: &Limits,
         now: Instant,
     ) -> record::Result<System> {
+        let arguments = l.bytes(WASI_STRINGS_MAX_BYTES, "arguments");
+        let environment = l.bytes(WASI_STRINGS_MAX_BYTES, "the environment");
+        let clock = Clock { monotonic: l.number(), origin: l.number(), anchor: now };
+        let random = Random { seed: l.digest().0, counter: l.counter() };
+        *call = Call::load(l);
         let mut system = System {
-            arguments: l.bytes(WASI_STRINGS_MAX_BYTES, "arguments"),
-            environment: l.bytes(WASI_STRINGS_MAX_BYTES, "the environment"),
-            clock: Clock { monotonic: l.number(), origin: l.number(), anchor: now },
-            random: Random { seed: l.digest().0, counter: l.counter() },
-            call: Call {
-                has_begun: l.flag(),
-                began: l.number(),
-                progress: l.count(u32::MAX as usize, "a call") as u64,
-                cursor: l.number(),
-                is_blocked: l.flag(),
-                deadline: l.number(),
-            },
+            arguments,
+            environment,
+            clock,
+            random,
             meter: Meter::load(l, limits),
             log: Log::load(l, limits.log_bytes),
             log_bytes: limits.log_bytes,
-            descriptors: Descriptors::load(l, limits.descriptors)?,
+            descriptors: Descriptors::load(l, limits)?,
             streams: Streams::load(l, limits)?,
-            store: Store::load(l)?,
+            store: Store::load(l, limits)?,
             files,
+            pool: Pool::new(limits),
         };
         system.files.load(l)?;
         Ok(system)

@@ -88,13 +88,13 @@ pub fn program(binary: &[u8]) -> Rc<Program> {
 
 /// Writes to the memory of a process.
 pub fn poke(process: &mut Process, address: u64, bytes: &[u8]) {
-    process.instance.memory_mut().write(address as u32, bytes).unwrap();
+    process.workers[process.current].instance.memory_mut().write(address as u32, bytes).unwrap();
 }
 
 /// Reads from the memory of a process.
 pub fn peek(process: &Process, address: u64, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
-    process.instance.memory().read(address as u32, &mut bytes).unwrap();
+    process.worker().instance.memory().read(address as u32, &mut bytes).unwrap();
     bytes
 }
 

@@ -54,6 +54,9 @@ pub struct Template {
     pub resources: ResourceRequirement,
     /// The most thousandths of a processor that a replica may use. 0 means no limit, and `None` its request.
     pub cpu_limit_millis: Option<u32>,
+    /// The most instances with which a replica of an HTTP component serves requests at the same time. The
+    /// default depends on the program.
+    pub instances: Option<u16>,
     /// Where it may run.
     pub constraints: Constraints,
     /// What happens when the program ends.
@@ -75,7 +78,8 @@ const KEEPS_RUNNING: u8 = 0x80;
 const HAS_RESTART_AFTER: u8 = 0x40;
 const HAS_IDENTITY: u8 = 0x20;
 const HAS_CPU_LIMIT: u8 = 0x10;
-const FLAGS: u8 = KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT;
+const HAS_INSTANCES: u8 = 0x08;
+const FLAGS: u8 = KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT | HAS_INSTANCES;
 
 /// The value of [`Template::cpu_limit_millis`] that lets a replica use all idle processor time.
 pub const NO_CPU_LIMIT: u32 = 0;
@@ -92,6 +96,12 @@ impl Template {
 
     pub(crate) fn keeps_running(&self) -> bool {
         self.without_majority == WithoutMajority::KeepRunning
+    }
+
+    /// The name of a setting that it has and that release 0.3.0 does not know.
+    pub(crate) fn latest_setting(&self) -> Option<&'static str> {
+        let instances = self.instances.map(|_| "instances");
+        instances.or(self.cpu_limit_millis.map(|_| "resources.cpu_limit_millis"))
     }
 
     pub(crate) fn has_identity(&self) -> bool {
@@ -112,7 +122,8 @@ impl Codec for Template {
         let flags = u8::from(self.keeps_running()) * KEEPS_RUNNING
             + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER
             + u8::from(self.has_identity()) * HAS_IDENTITY
-            + u8::from(self.cpu_limit_millis.is_some()) * HAS_CPU_LIMIT;
+            + u8::from(self.cpu_limit_millis.is_some()) * HAS_CPU_LIMIT
+            + u8::from(self.instances.is_some()) * HAS_INSTANCES;
         self.ports.write(writer.u8(self.restart as u8 | flags));
         self.check.write(writer);
         if let Some(count) = self.restart_after() {
@@ -124,6 +135,9 @@ impl Codec for Template {
         }
         if let Some(limit) = self.cpu_limit_millis {
             limit.write(writer);
+        }
+        if let Some(count) = self.instances {
+            count.write(writer);
         }
     }
 
@@ -142,6 +156,7 @@ impl Codec for Template {
             if flags & HAS_IDENTITY == 0 { Default::default() } else { Codec::read(reader)? };
         ensure((flags & HAS_IDENTITY == 0) == (user.is_none() && secrets.is_empty()))?;
         let cpu_limit_millis = (flags & HAS_CPU_LIMIT != 0).then(|| reader.u32()).transpose()?;
+        let instances = (flags & HAS_INSTANCES != 0).then(|| reader.u16()).transpose()?;
         let without_majority = match flags & KEEPS_RUNNING {
             0 => WithoutMajority::Stop,
             _ => WithoutMajority::KeepRunning,
@@ -151,6 +166,7 @@ impl Codec for Template {
             environment,
             resources,
             cpu_limit_millis,
+            instances,
             constraints,
             restart,
             ports,
@@ -169,6 +185,7 @@ impl Default for Template {
             environment: Vec::new(),
             resources: ResourceRequirement::of_replica(),
             cpu_limit_millis: None,
+            instances: None,
             constraints: Constraints::default(),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],

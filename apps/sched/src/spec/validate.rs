@@ -7,7 +7,7 @@ use base::codec::record;
 use base::limits::{
     SCHED_AMOUNT_MAX, SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_DURATION_MAX_MS,
     SCHED_GPUS_MAX, SCHED_LIST_MAX, SCHED_OVERSUBSCRIPTION_MAX_PERCENT, SCHED_PATH_MAX_BYTES,
-    SCHED_PORTS_MAX, SCHED_TEXT_MAX_BYTES,
+    SCHED_PORTS_MAX, SCHED_TEXT_MAX_BYTES, WASI_INSTANCES_MAX,
 };
 
 use super::{
@@ -66,6 +66,7 @@ impl Template {
             "resources.cpu_limit_millis",
             "must be at least resources.cpu_millis, or 0 for no limit",
         )?;
+        between("instances", self.instances.unwrap_or(1).into(), 1, WASI_INSTANCES_MAX as u64)?;
         self.constraints.validate(self.resources.gpus)?;
         entries("ports", self.ports.len(), SCHED_PORTS_MAX)?;
         for (index, port) in self.ports.iter().enumerate() {

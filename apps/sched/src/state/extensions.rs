@@ -30,7 +30,7 @@ impl Command {
             Command::PutImage { size_bytes: ..=SMALL_IMAGE_MAX_BYTES, .. } => None,
             Command::PutImage { .. } | Command::PutLargeImage { .. } => Some("large images"),
             Command::PutContainer { specification: it, .. } => match it.policy.strategy {
-                _ if it.template.cpu_limit_millis.is_some() => self.cpu_limit_extension(),
+                _ if it.template.latest_setting().is_some() => self.latest_extension(),
                 _ if it.template.has_identity() => self.identity_extension(),
                 _ if it.template.keeps_running() => Some("without_majority"),
                 _ if it.template.restart_after().is_some() => Some("check.restart_after"),
@@ -48,10 +48,10 @@ impl Command {
         }
     }
 
-    /// The name of the setting, if the command has a CPU limit. Release 0.3.0 does not know those.
-    pub fn cpu_limit_extension(&self) -> Option<&'static str> {
+    /// What the command uses that release 0.3.0 does not know, in words.
+    pub fn latest_extension(&self) -> Option<&'static str> {
         let Command::PutContainer { specification, .. } = self else { return None };
-        specification.template.cpu_limit_millis.map(|_| "resources.cpu_limit_millis")
+        specification.template.latest_setting()
     }
 
     /// What the command uses that needs the version of the cluster that has users, in words.

@@ -16,13 +16,17 @@ use crate::state::{
 fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
     let sizes = [SMALL_IMAGE_MAX_BYTES, SMALL_IMAGE_MAX_BYTES + 1, u32::MAX];
     assert_eq!(sizes.map(|it| put_image("one", 1, it).extension().is_some()), [false, true, true]);
-    let mut wanted = [(); 4].map(|()| specification("one", 2));
+    let mut wanted = [(); 5].map(|()| specification("one", 2));
     wanted[1].template.without_majority = WithoutMajority::KeepRunning;
     wanted[2].template.check = Some(HealthCheck { restart_after: Some(3), ..Default::default() });
     wanted[3].template.cpu_limit_millis = Some(0);
+    wanted[4].template.instances = Some(8);
     let puts =
         wanted.map(|specification| Command::PutContainer { name: name("web"), specification });
-    assert_eq!(puts.each_ref().map(|it| it.fallback().is_some()), [true, false, false, false]);
+    assert_eq!(
+        puts.each_ref().map(|it| it.fallback().is_some()),
+        [true, false, false, false, false]
+    );
     for put in &puts {
         let mut bench = Bench::usual();
         bench.refused(|bench| bench.apply(&Command::Scale { name: name("web"), replicas: 1 }));

@@ -39,6 +39,7 @@ fn every_field_is_written_back() {
     {
         json["resources"][field] = amount.into();
     }
+    json["instances"] = 100.into();
     json["priority"] = 9.into();
     json["reserved"] = 2.into();
     json["placement"] = json!({
@@ -104,6 +105,8 @@ fn errors_name_the_field_and_the_problem() {
             r#""resources": {"cpu_millis": 100, "cpu_limit_millis": "99m"}"#,
             "resources.cpu_limit_millis: must be at least resources.cpu_millis, or 0",
         ),
+        (r#""instances": 0"#, "instances: must be between 1 and 100"),
+        (r#""instances": 101"#, "instances: must be between 1 and 100"),
         (r#""resources": {"tpus": 1}"#, "resources.tpus: unknown field"),
         (
             r#""resources": {"gpu_millis": 500}"#,

@@ -175,7 +175,7 @@ impl Check {
     /// Whether the program has accepted the connection in time, once that is known.
     fn await_accept(&mut self, streams: &mut Streams, now: Instant) -> Option<bool> {
         let stream = self.attempt.as_ref()?.stream;
-        let is_accepted = !streams.is_in_backlog(stream);
+        let is_accepted = !streams.is_in_backlog(stream) && !streams.is_parked(stream);
         // Output that nobody takes would keep the stream for ever.
         streams.receive(stream, &mut <[u8]>::len);
         if !streams.is_finished(stream) {

@@ -27,8 +27,8 @@ pub const SCHEDULE: u16 = 4;
 /// The version of the cluster from which commands may have [extensions](sched::state::Command::extension).
 pub const VERSION: u32 = 7;
 
-/// The version of the cluster from which containers may have a CPU limit other than their request.
-pub const CPU_LIMITS_VERSION: u32 = 11;
+/// The version of the cluster from which containers may have pools of instances, and CPU limits of their own.
+pub const POOLS_VERSION: u32 = 11;
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {

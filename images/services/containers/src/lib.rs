@@ -57,7 +57,7 @@ use telemetry::Page;
 
 pub use addresses::REPLICA_NETWORK;
 use assignment::Assignment;
-pub use definition::{CPU_LIMITS_VERSION, DEFINITION, SCHEDULE, VERSION};
+pub use definition::{DEFINITION, POOLS_VERSION, SCHEDULE, VERSION};
 use fencing::Fences;
 use instances::Instances;
 use logs::{Excerpt, Logs};
@@ -83,8 +83,6 @@ pub struct Containers {
     memory: Memory,
     /// The other nodes of the cluster.
     peers: Vec<NodeId>,
-    /// The version that all members support.
-    cluster_version: u32,
     /// The leader of the replicated log.
     leader: Option<NodeId>,
     /// The leader as the scheduler knows it: see [`Containers::tell_leader`].
@@ -160,7 +158,6 @@ impl Containers {
             has_partition: images.is_some(),
             memory,
             peers: Vec::new(),
-            cluster_version: 0,
             leader: None,
             told_leader: None,
             is_disk_read: false,
@@ -346,7 +343,9 @@ impl Service for Containers {
                 let members = peers.iter().chain([&self.id]);
                 self.scheduler.handle_members(members.map(|id| (*id).into()).collect());
             }
-            Event::Membership(membership) => self.cluster_version = membership.version,
+            Event::Membership(membership) => {
+                self.runs.allows_pools = membership.version >= POOLS_VERSION
+            }
             Event::Leader(leader) => {
                 self.leader = leader;
                 self.tell_leader();

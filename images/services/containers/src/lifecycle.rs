@@ -21,6 +21,14 @@ use super::{Containers, instances, keys};
 /// How long the connections of a program that has ended may take to receive its last output.
 const LINGER: Duration = Duration::from_secs(2);
 
+const NO_POOL: &str = "--instances has no effect: it needs a wasi:http component, and one that was \
+                       uploaded with release 0.3.0 must be uploaded again";
+
+/// Whether a program has ended in a way that a request may have caused.
+fn is_crash(event: Event) -> bool {
+    matches!(event, Event::Trapped | Event::Exited(1..) | Event::Failed(Exit::OutOfMemory))
+}
+
 impl Containers {
     /// Carries out an output of the scheduler.
     pub(super) fn obey(&mut self, output: Output, now: Instant) {
@@ -204,7 +212,13 @@ impl Containers {
         if !run.is_listening && run.process.has_listened() {
             run.is_listening = true;
             self.scheduler.handle_event(epoch, Event::Listening, now);
+            if run.assignment.revision.template.instances > Some(1)
+                && run.process.pool_status().is_none()
+            {
+                self.logs.log(run.assignment.origin, NO_POOL);
+            }
         }
+        run.shrink_pool();
         let has_connections = || self.tunnels.program_ends.has_output_of(epoch);
         if run.may_execute()
             && let Some(is_healthy) =
@@ -214,19 +228,23 @@ impl Containers {
             self.scheduler.handle_event(epoch, event, now);
             self.instances.follow_check(run, &mut self.outbox, now);
         }
+        let end = run.poll_end();
+        if end.as_ref().is_some_and(|(event, _)| is_crash(*event)) {
+            self.tunnels.program_ends.answer_after_crash(epoch, run.process.streams());
+        }
         self.logs.take_output(run);
         self.take_outputs(id, now);
         #[cfg(feature = "slicing")]
         self.disturb(id, now);
-        self.discard_or_schedule(id, now);
+        self.discard_or_schedule(id, end, now);
         true
     }
 
     /// Discards a program that has ended and has delivered its output. Any other program is scheduled.
-    fn discard_or_schedule(&mut self, id: RunId, now: Instant) {
+    fn discard_or_schedule(&mut self, id: RunId, end: Option<(Event, String)>, now: Instant) {
         let Some(run) = self.runs.get_mut(id) else { return };
         let epoch = run.assignment.epoch;
-        if let Some((event, text)) = run.poll_end() {
+        if let Some((event, text)) = end {
             let level = if event == Event::Exited(0) { Level::Info } else { Level::Warn };
             self.logs.report(&run.assignment, level, &text, &mut self.outbox);
             self.instances.remove(run, Awaited::Nothing, &mut self.outbox);

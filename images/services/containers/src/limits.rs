@@ -35,8 +35,21 @@ const STREAMS_MAX: usize = 250;
 pub(super) const RAISE_MEMORY: &str = "raise --memory (resources.memory_bytes)";
 
 /// The part of a replica's memory that is set aside for its stack.
-pub(super) fn stack_bytes(memory_bytes: u64) -> u64 {
+fn stack_bytes(memory_bytes: u64) -> u64 {
     (memory_bytes / STACK_PART).min(STACK_MAX_BYTES)
+}
+
+/// The part of a replica's memory that counts as used from the start: its stack and its log.
+pub(super) fn overhead_bytes(memory_bytes: u64) -> u64 {
+    stack_bytes(memory_bytes) + CONTAINER_LOG_BYTES as u64
+}
+
+pub(super) fn pool_of(template: &Template) -> wasi::PoolLimits {
+    let memory = template.resources.memory_bytes;
+    wasi::PoolLimits {
+        instances: template.instances.map(usize::from),
+        memory_bytes: memory.saturating_sub(overhead_bytes(memory)),
+    }
 }
 
 /// The fuel that a whole processor is worth in this time.

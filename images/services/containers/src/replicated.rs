@@ -7,7 +7,7 @@ use sched::state::{Command, encode_outcome};
 use service::{Position, StateMachine};
 
 use crate::instances::AffectedReplicas;
-use crate::{CPU_LIMITS_VERSION, Containers, VERSION, fencing, memory};
+use crate::{Containers, POOLS_VERSION, VERSION, fencing, memory};
 
 /// The version of the cluster from which containers may have users and secrets.
 const IDENTITIES_VERSION: u32 = 9;
@@ -33,9 +33,9 @@ impl StateMachine for Containers {
     }
 
     fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        let command = (version < CPU_LIMITS_VERSION).then(|| Command::decode(command).ok())??;
+        let command = (version < POOLS_VERSION).then(|| Command::decode(command).ok())??;
         command
-            .cpu_limit_extension()
+            .latest_extension()
             .or(command.identity_extension().filter(|_| version < IDENTITIES_VERSION))
             .or(command.extension().filter(|_| version < VERSION))
     }

@@ -3,10 +3,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::limits::CONTAINER_LOG_BYTES;
 use base::{Duration, Instant, LiteMap};
 use sched::state::Exit;
 use sched::{Epoch, Event};
@@ -19,11 +18,6 @@ use super::identities::OpenSecret;
 use super::ids::RunId;
 use super::limits::{self, RAISE_MEMORY, limits_of};
 use super::turns::{self, INPUT_LEAD, TIMER_LEAD, Turns};
-
-/// So many functions of a stack are shown.
-const FRAMES_SHOWN_MAX: usize = 32;
-/// So much of the name of each function is shown.
-const NAME_COLUMNS: usize = 200;
 
 /// How a program has ended.
 #[derive(Clone, Copy)]
@@ -124,20 +118,22 @@ impl RunningReplica {
 
     /// The memory that counts towards the replica's limit.
     pub(super) fn memory_bytes(&self) -> u64 {
-        let usage = self.process.usage();
-        let stack_bytes = limits::stack_bytes(self.assignment.memory_max_bytes());
-        usage.memory_bytes
-            + usage.table_bytes
-            + usage.file_bytes
-            + usage.system_bytes
-            + stack_bytes
-            + CONTAINER_LOG_BYTES as u64
+        let overhead = limits::overhead_bytes(self.assignment.memory_max_bytes());
+        self.process.usage().total_bytes() + overhead
+    }
+
+    /// Ends instances of a pool while the replica uses too much memory.
+    pub(super) fn shrink_pool(&mut self) {
+        while self.process.pool_status().is_some()
+            && self.is_over_memory()
+            && self.process.end_an_instance()
+        {}
     }
 
     /// If the program has just ended: the event for the scheduler, and the explanation for the replica's log.
     pub(super) fn poll_end(&self) -> Option<(Event, String)> {
         let limit = self.assignment.memory_max_bytes();
-        let (event, mut text) = match self.process.status() {
+        let (event, text) = match self.process.status() {
             _ if self.ending.is_some() => return None,
             Status::Exited(code) => {
                 return Some((Event::Exited(code), format!("exited with code {code}")));
@@ -160,15 +156,7 @@ impl RunningReplica {
                 (Event::Failed(Exit::FailedChecks), text)
             }
         };
-        for frame in self.process.stack_trace().take(FRAMES_SHOWN_MAX) {
-            text += &match frame.name {
-                Some(name) => {
-                    format!("\n    in {:.NAME_COLUMNS$}", name.escape_debug().to_string())
-                }
-                None => format!("\n    in function {}", frame.function),
-            };
-        }
-        Some((event, text))
+        Some((event, text + &self.process.describe_stack()))
     }
 }
 
@@ -185,6 +173,8 @@ pub(super) struct RunningReplicas {
     turns: Turns,
     /// Whether the node lacks its lease.
     is_suspended: bool,
+    /// Whether all members know pools, so that a program with one can migrate to any of them.
+    pub(super) allows_pools: bool,
     timers: BTreeSet<(Instant, RunId)>,
     /// The runs that may have outputs, or another status.
     touched: BTreeSet<RunId>,
@@ -240,6 +230,9 @@ impl RunningReplicas {
 
     pub(super) fn add(&mut self, mut run: RunningReplica, now: Instant) {
         run.suspended_at = (self.is_suspended && !run.assignment.keeps_running()).then_some(now);
+        if self.allows_pools {
+            run.process.allow_pool(limits::pool_of(&run.assignment.revision.template));
+        }
         self.reserved_bytes += run.assignment.memory_max_bytes();
         self.last_id = self.last_id.next();
         self.by_epoch.insert(run.assignment.epoch, self.last_id);

@@ -17,8 +17,8 @@ use sched::{Node, NodeKey, ReplicaId};
 use shell::{Listing, Record, Value};
 use telemetry::Page;
 
+use super::Containers;
 use super::runs::RunningReplica;
-use super::{CPU_LIMITS_VERSION, Containers};
 
 /// A metric by replica has at most so many samples, or the page would not fit a small node.
 const SAMPLES_MAX: usize = 256;
@@ -34,7 +34,7 @@ struct ReplicaFigure {
     value: fn(&RunningReplica) -> u64,
 }
 
-const OF_REPLICAS: [ReplicaFigure; 6] = [
+const OF_REPLICAS: [ReplicaFigure; 9] = [
     ReplicaFigure {
         metric: "coterie_container_fuel_total",
         kind: "counter",
@@ -76,6 +76,27 @@ const OF_REPLICAS: [ReplicaFigure; 6] = [
         help: "Processor time that a replica has used on this node.",
         column: "cpu_us",
         value: |run| run.cpu_time.as_micros(),
+    },
+    ReplicaFigure {
+        metric: "coterie_container_instances",
+        kind: "gauge",
+        help: "Instances that a replica has.",
+        column: "instances",
+        value: |run| run.process.pool_status().map_or(1, |pool| pool.instances),
+    },
+    ReplicaFigure {
+        metric: "coterie_container_instance_failures_total",
+        kind: "counter",
+        help: "Instances that have failed without ending their replica.",
+        column: "instance_failures",
+        value: |run| run.process.pool_status().map_or(0, |pool| pool.failures),
+    },
+    ReplicaFigure {
+        metric: "coterie_container_instance_waits_total",
+        kind: "counter",
+        help: "Times that requests have had to wait for an instance.",
+        column: "instance_waits",
+        value: |run| run.process.pool_status().map_or(0, |pool| pool.waits),
     },
 ];
 
@@ -137,7 +158,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("controller", status.is_controller)
         .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
         .with("draining", service.draining_since.is_some())
-        .with("cpu_limits", service.cluster_version >= CPU_LIMITS_VERSION)
+        .with("cpu_limits", service.runs.allows_pools)
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
         .with("disk_free_bytes", service.blobs.store.free_bytes())

@@ -4,11 +4,11 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
-use crate::Global;
 use crate::memory::address;
 use crate::stream::{Failure, Sink, Source, StreamError};
 use crate::system::{self, Errno, NONBLOCK, SECOND};
 use crate::wait::Wait;
+use crate::{Global, keys, pool};
 
 /// What each connection may buffer.
 pub const SMALL_BYTES: usize = 4 * 1_024;
@@ -35,6 +35,8 @@ pub struct Channel {
     /// Why no more output is accepted.
     output_end: Cell<Option<Errno>>,
     is_large: Cell<bool>,
+    /// Whether the node has taken the descriptor back.
+    is_parked: bool,
     /// When queued output has last moved.
     sent_at: Cell<u64>,
     /// The bytes that were sent and received.
@@ -90,6 +92,7 @@ impl Channel {
 
     /// After an error, the bytes are dropped.
     pub fn send(self: &Rc<Self>, bytes: &[u8]) {
+        keys::settle();
         if !self.is_open() || bytes.is_empty() {
             return;
         }
@@ -158,6 +161,15 @@ impl Channel {
         self.input.take();
     }
 
+    /// Gives an idle connection back to the node's pool, unless it has unread input or is still in use.
+    /// After success, it may only be dropped.
+    pub fn park(self: &mut Rc<Self>) -> bool {
+        Rc::get_mut(self).is_some_and(|channel| {
+            channel.is_parked = channel.input.get_mut().is_empty() && pool::park(channel.fd);
+            channel.is_parked
+        })
+    }
+
     /// Gives up on a peer that is too slow.
     pub fn abort(&self) {
         self.input_end.set(Some(Err(Errno::TIMEDOUT)));
@@ -191,7 +203,9 @@ impl Channel {
 impl Drop for Channel {
     fn drop(&mut self) {
         self.shrink();
-        _ = system::fd_close(self.fd);
+        if !self.is_parked {
+            _ = system::fd_close(self.fd);
+        }
     }
 }
 

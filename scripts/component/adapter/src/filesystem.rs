@@ -8,6 +8,7 @@ use core::cell::{Cell, RefCell};
 use crate::abi::{Lower, Slice, exports, give_list, lower_as};
 use crate::channel::Channel;
 use crate::handles::{Own, own};
+use crate::keys;
 use crate::memory::address;
 use crate::stream::{self, Failure, Sink, Source, StreamError};
 use crate::system::{self, APPEND, DIRECTORY, Errno, NONBLOCK, Result, SECOND, SOCKET, datetime};
@@ -27,6 +28,8 @@ lower_as!(Errno => u8, |errno| ERRNOS.iter().position(|it| *it == errno.0).unwra
 /// to come from `wasi:sockets`.
 const TYPES: [u8; 8] = [0, 1, 2, 3, 6, 4, 4, 5];
 const REGULAR_FILE: u8 = 4;
+/// The device of the keys in `/kv`. Other regular files have another one.
+const KEYS_DEVICE: u64 = 0;
 
 /// Of `descriptor-flags`.
 const READ: u8 = 1;
@@ -42,6 +45,8 @@ struct File {
     fd: u32,
     kind: u8,
     flags: u8,
+    /// Whether it is a key in `/kv` that is open for writing.
+    is_writable_key: bool,
     owner: Owner,
 }
 
@@ -55,16 +60,27 @@ enum Owner {
 impl Drop for File {
     fn drop(&mut self) {
         if let Owner::File = self.owner {
-            _ = system::fd_close(self.fd);
+            _ = system::fd_close(self.fd());
         }
     }
 }
 
 impl File {
+    /// Its descriptor, for any use that must see or follow the earlier writes to keys.
+    fn fd(&self) -> u32 {
+        keys::settle();
+        self.fd
+    }
+
+    fn sync(&self) -> Result<()> {
+        keys::sync(self.fd)?;
+        system::fd_sync(self.fd())
+    }
+
     fn open(&self, lookup: u32, path: Slice, how: u32, mut flags: u8) -> Result<Own<File>> {
         let writes = flags & WRITE != 0 || how & TRUNCATE != 0;
         let rights = system::rights(flags & READ != 0 || !writes, writes);
-        let fd = system::path_open(self.fd, lookup, path.at, path.length, how, rights, 0, 0)?;
+        let fd = system::path_open(self.fd(), lookup, path.at, path.length, how, rights, 0, 0)?;
         let kind = system::file_type(fd)?;
         let mut owner = Owner::File;
         if kind == SOCKET {
@@ -73,7 +89,9 @@ impl File {
         } else if kind == DIRECTORY {
             flags |= MUTATE_DIRECTORY;
         }
-        Ok(own(File { fd, kind, flags, owner }))
+        let is_writable_key =
+            writes && kind == REGULAR_FILE && system::fd_filestat_get(fd)?[0] == KEYS_DEVICE;
+        Ok(own(File { fd, kind, flags, is_writable_key, owner }))
     }
 
     fn stream(self: &Rc<Self>, access: u8, offset: Option<u64>) -> Result<FileStream> {
@@ -93,7 +111,7 @@ impl File {
     }
 
     fn identity(&self) -> Result<(u64, u64)> {
-        system::fd_filestat_get(self.fd).map(identity)
+        system::fd_filestat_get(self.fd()).map(identity)
     }
 }
 
@@ -105,7 +123,8 @@ pub struct FileStream {
 
 impl FileStream {
     pub fn standard(fd: u32) -> FileStream {
-        let file = Rc::new(File { fd, kind: 0, flags: 0, owner: Owner::Nobody });
+        let file =
+            Rc::new(File { fd, kind: 0, flags: 0, is_writable_key: false, owner: Owner::Nobody });
         FileStream { file, offset: Cell::new(None) }
     }
 
@@ -120,7 +139,7 @@ impl Source for FileStream {
     }
 
     fn read(&self, length: usize) -> core::result::Result<Vec<u8>, StreamError> {
-        let bytes = system::read(self.file.fd, length, self.offset.get())?;
+        let bytes = system::read(self.file.fd(), length, self.offset.get())?;
         self.advance(bytes.len());
         if bytes.is_empty() && length > 0 { Err(StreamError::Closed) } else { Ok(bytes) }
     }
@@ -128,11 +147,20 @@ impl Source for FileStream {
 
 impl Sink for FileStream {
     fn room(&self, _: &mut Wait) -> core::result::Result<usize, StreamError> {
-        Ok(stream::TRANSFER_MAX_BYTES)
+        Ok(if self.file.is_writable_key {
+            keys::WRITE_MAX_BYTES
+        } else {
+            stream::TRANSFER_MAX_BYTES
+        })
     }
 
     fn write(&self, mut bytes: &[u8]) -> core::result::Result<(), StreamError> {
-        let fd = self.file.fd;
+        if self.file.is_writable_key {
+            keys::write(self.file.fd, self.offset.get(), bytes)?;
+            self.advance(bytes.len());
+            return Ok(());
+        }
+        let fd = self.file.fd();
         let appends = self.file.kind == REGULAR_FILE && self.offset.get().is_none();
         let set_flags = |it| if appends { system::fd_fdstat_set_flags(fd, it) } else { Ok(()) };
         while !bytes.is_empty() {
@@ -161,7 +189,7 @@ impl Listing {
                 Some((_, name)) if name == b"." || name == b".." => {}
                 Some((kind, name)) => return Ok(Some((descriptor_type(kind), text(name)?))),
                 None => {
-                    let fd = self.directory.fd;
+                    let fd = self.directory.fd();
                     let cookie = self.cookie;
                     self.entries = names(&|at| system::fd_readdir(fd, at, NAMES_BYTES, cookie))?;
                     if self.entries.is_empty() {
@@ -219,7 +247,8 @@ fn timestamp(case: u32, seconds: u64, nanos: u32) -> Result<(u64, u32)> {
 exports! { "wasi:filesystem/preopens":
     "get-directories"() -> memory {
         let root = *system::ROOT.get();
-        let open = |fd| File { fd, kind: DIRECTORY, flags: READ | MUTATE_DIRECTORY, owner: Owner::Nobody };
+        let flags = READ | MUTATE_DIRECTORY;
+        let open = |fd| File { fd, kind: DIRECTORY, flags, is_writable_key: false, owner: Owner::Nobody };
         give_list(root.map(|fd| (own(open(fd)), "/")).into_iter().collect())
     }
 }
@@ -238,41 +267,41 @@ exports! { "wasi:filesystem/types":
     "[method]descriptor.write-via-stream"(this: Rc<File>, offset: u64) -> memory { this.output(Some(offset)) }
     "[method]descriptor.append-via-stream"(this: Rc<File>) -> memory { this.output(None) }
     "[method]descriptor.read"(this: Rc<File>, length: u64, offset: u64) -> memory {
-        let bytes = system::read(this.fd, stream::bounded(length), Some(offset))?;
+        let bytes = system::read(this.fd(), stream::bounded(length), Some(offset))?;
         let has_ended = bytes.is_empty() && length > 0;
         Result::Ok((bytes, has_ended))
     }
     "[method]descriptor.write"(this: Rc<File>, data[n]: Slice, offset: u64) -> memory {
-        system::fd_pwrite(this.fd, address(&[data.at, n]), 1, offset).map(|count| count as u64)
+        system::fd_pwrite(this.fd(), address(&[data.at, n]), 1, offset).map(|count| count as u64)
     }
-    "[method]descriptor.advise"(this: Rc<File>, offset: u64, length: u64, advice: u32) -> memory {
-        system::fd_advise(this.fd, offset, length, advice)
+    "[method]descriptor.advise"(this: Rc<File>, offset: u64, length: u64, advice: u8) -> memory {
+        system::fd_advise(this.fd(), offset, length, advice.into())
     }
-    "[method]descriptor.sync"(this: Rc<File>) -> memory { system::fd_sync(this.fd) }
-    "[method]descriptor.sync-data"(this: Rc<File>) -> memory { system::fd_sync(this.fd) }
+    "[method]descriptor.sync"(this: Rc<File>) -> memory { this.sync() }
+    "[method]descriptor.sync-data"(this: Rc<File>) -> memory { this.sync() }
     "[method]descriptor.set-size"(this: Rc<File>, size: u64) -> memory {
-        system::fd_filestat_set_size(this.fd, size)
+        system::fd_filestat_set_size(this.fd(), size)
     }
 
     "[method]descriptor.get-flags"(this: Rc<File>) -> memory { Result::Ok(this.flags) }
     "[method]descriptor.get-type"(this: Rc<File>) -> memory { Result::Ok(descriptor_type(this.kind)) }
-    "[method]descriptor.stat"(this: Rc<File>) -> memory { system::fd_filestat_get(this.fd).map(status) }
+    "[method]descriptor.stat"(this: Rc<File>) -> memory { system::fd_filestat_get(this.fd()).map(status) }
     "[method]descriptor.stat-at"(this: Rc<File>, lookup: u32, path[n]: Slice) -> memory {
-        system::path_filestat_get(this.fd, lookup, path.at, n).map(status)
+        system::path_filestat_get(this.fd(), lookup, path.at, n).map(status)
     }
     "[method]descriptor.metadata-hash"(this: Rc<File>) -> memory { this.identity() }
     "[method]descriptor.metadata-hash-at"(this: Rc<File>, lookup: u32, path[n]: Slice) -> memory {
-        system::path_filestat_get(this.fd, lookup, path.at, n).map(identity)
+        system::path_filestat_get(this.fd(), lookup, path.at, n).map(identity)
     }
     "[method]descriptor.is-same-object"(this: Rc<File>, other: Rc<File>) -> u32 {
-        this.fd == other.fd || this.kind != SOCKET && this.identity() == other.identity()
+        this.fd() == other.fd() || this.kind != SOCKET && this.identity() == other.identity()
     }
     "[method]descriptor.set-times"(
         this: Rc<File>, a: u32, a_seconds: u64, a_nanos: u32, m: u32, m_seconds: u64, m_nanos: u32
     ) -> memory {
         let accessed = timestamp(a, a_seconds, a_nanos)?;
         let modified = timestamp(m, m_seconds, m_nanos)?;
-        system::fd_filestat_set_times(this.fd, accessed.0, modified.0, accessed.1 | modified.1 << 2)
+        system::fd_filestat_set_times(this.fd(), accessed.0, modified.0, accessed.1 | modified.1 << 2)
     }
     "[method]descriptor.set-times-at"(
         this: Rc<File>, lookup: u32, path[n]: Slice,
@@ -281,34 +310,34 @@ exports! { "wasi:filesystem/types":
         let accessed = timestamp(a, a_seconds, a_nanos)?;
         let modified = timestamp(m, m_seconds, m_nanos)?;
         let which = accessed.1 | modified.1 << 2;
-        system::path_filestat_set_times(this.fd, lookup, path.at, n, accessed.0, modified.0, which)
+        system::path_filestat_set_times(this.fd(), lookup, path.at, n, accessed.0, modified.0, which)
     }
 
     "[method]descriptor.open-at"(this: Rc<File>, lookup: u32, path[n]: Slice, how: u32, flags: u8) -> memory {
         this.open(lookup, path, how, flags)
     }
     "[method]descriptor.create-directory-at"(this: Rc<File>, path[n]: Slice) -> memory {
-        system::path_create_directory(this.fd, path.at, n)
+        system::path_create_directory(this.fd(), path.at, n)
     }
     "[method]descriptor.remove-directory-at"(this: Rc<File>, path[n]: Slice) -> memory {
-        system::path_remove_directory(this.fd, path.at, n)
+        system::path_remove_directory(this.fd(), path.at, n)
     }
     "[method]descriptor.unlink-file-at"(this: Rc<File>, path[n]: Slice) -> memory {
-        system::path_unlink_file(this.fd, path.at, n)
+        system::path_unlink_file(this.fd(), path.at, n)
     }
     "[method]descriptor.rename-at"(this: Rc<File>, old[n]: Slice, to: Rc<File>, new[m]: Slice) -> memory {
-        system::path_rename(this.fd, old.at, n, to.fd, new.at, m)
+        system::path_rename(this.fd(), old.at, n, to.fd(), new.at, m)
     }
     "[method]descriptor.link-at"(
         this: Rc<File>, lookup: u32, old[n]: Slice, to: Rc<File>, new[m]: Slice
     ) -> memory {
-        system::path_link(this.fd, lookup, old.at, n, to.fd, new.at, m)
+        system::path_link(this.fd(), lookup, old.at, n, to.fd(), new.at, m)
     }
     "[method]descriptor.symlink-at"(this: Rc<File>, old[n]: Slice, new[m]: Slice) -> memory {
-        system::path_symlink(old.at, n, this.fd, new.at, m)
+        system::path_symlink(old.at, n, this.fd(), new.at, m)
     }
     "[method]descriptor.readlink-at"(this: Rc<File>, path[n]: Slice) -> memory {
-        text(names(&|at| system::path_readlink(this.fd, path.at, n, at, NAMES_BYTES))?)
+        text(names(&|at| system::path_readlink(this.fd(), path.at, n, at, NAMES_BYTES))?)
     }
 
     "[method]descriptor.read-directory"(directory: Rc<File>) -> memory {

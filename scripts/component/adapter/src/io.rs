@@ -6,12 +6,10 @@ use alloc::{format, vec};
 
 use crate::abi::{Slice, exports, give_list};
 use crate::event_loop::block;
-use crate::stream::{
-    Failure, Input, Output, Pollable, Stream, StreamError, TRANSFER_MAX_BYTES, bounded, pollable,
-};
+use crate::stream::{Failure, Input, Output, Pollable, Stream, StreamError, bounded, pollable};
 use crate::system::Errno;
 use crate::wait::Wait;
-use crate::{channel, handles, joiner};
+use crate::{channel, handles, joiner, keys};
 
 impl<T: ?Sized> Stream<T> {
     /// A stream reports a failure once, and is closed from then on.
@@ -75,7 +73,7 @@ impl Output {
     }
 
     fn write_zeroes(&self, length: u64) -> Result<(), StreamError> {
-        assert!(length <= TRANSFER_MAX_BYTES as u64, "the component writes more than it may");
+        assert!(length <= keys::WRITE_MAX_BYTES as u64, "the component writes more than it may");
         self.write(&vec![0; length as usize])
     }
 

@@ -10,7 +10,7 @@ use crate::http_error;
 use crate::system::Errno;
 use crate::wait::Wait;
 
-/// The most that one call reads or writes. The largest value in `/kv` fits.
+/// The most that one call reads or writes, except for a write to a key.
 pub const TRANSFER_MAX_BYTES: usize = 128 * 1_024;
 
 /// The resource `error`.

@@ -3,6 +3,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
+use crate::keys;
 use crate::memory::address;
 use crate::system::{self, MONOTONIC};
 
@@ -49,6 +50,7 @@ impl Wait {
     }
 
     pub fn sleep(mut self) -> Events {
+        keys::settle();
         if let Some(deadline) = self.deadline {
             self.subscriptions.push([u64::MAX, CLOCK, MONOTONIC.into(), deadline, 0, ABSOLUTE]);
         }

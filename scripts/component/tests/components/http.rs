@@ -3,17 +3,13 @@
 use base::Prng;
 
 use crate::guest::{HANDLER, handler_with_data};
-use crate::support::{Node, get, post};
+use crate::support::{Node, get, ok, post};
 
 const CHUNKED_OK: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
 const CHUNKED_ECHO: &str = "POST /echo HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n";
 
 fn start() -> Node {
     Node::start(&HANDLER, &[])
-}
-
-fn ok(body: &str) -> String {
-    format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 #[test]
@@ -222,4 +218,30 @@ fn failed_requests_have_error_codes() {
         let answer = early + &node.receive(client);
         assert!(answer.contains(expected) && call.is_none_or(|it| node.is_closed(it)), "{answer}");
     }
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn a_value_is_written_at_once_however_it_is_split() {
+    for length in [1, 4_096, 4_097, 200_000, 1 << 20] {
+        let mut node = start();
+        assert_eq!(node.ask(&get(&format!("/put/{length}"))).1, ok("true"));
+        assert_eq!(Vec::from_iter(node.writes.iter().map(|it| it.value.len())), [length]);
+    }
+    for length in [(1 << 20) + 1, 3 << 20] {
+        let mut node = start();
+        assert_eq!(node.ask(&get(&format!("/put/{length}"))).1, ok("false"));
+        assert!(node.writes.is_empty(), "the old value stays");
+    }
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn a_write_that_the_store_refuses_never_looks_successful() {
+    let mut node = start();
+    node.reply = Some(wasi::Reply::Full);
+    assert_eq!(node.ask(&get("/put/5000")).1, ok("false"));
+    // No shorter piece follows, so the handler cannot be told.
+    assert!(node.ask(&get("/put/8192")).1.starts_with("HTTP/1.1 500"));
+    assert_eq!(Vec::from_iter(node.writes.iter().map(|it| it.value.len())), [5_000, 8_192]);
 }

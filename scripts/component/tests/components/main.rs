@@ -4,4 +4,5 @@ mod commands;
 mod guest;
 mod http;
 mod joining;
+mod pools;
 mod support;

@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use base::{Duration, Instant};
-use wasi::{Config, Limits, Output, Process, Reply, Request, Status, StreamId, testing};
+use wasi::{
+    Config, Limits, Output, PoolLimits, Process, Reply, Request, Status, StreamId, testing,
+};
 
 pub fn built(path: &str) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target").join(path);
@@ -20,8 +22,13 @@ pub fn binary(text: &str) -> Vec<u8> {
 }
 
 pub struct Node {
+    pub image: Vec<u8>,
     pub process: Process,
-    now: Instant,
+    pub now: Instant,
+    /// `None` for a node of release 0.3.0.
+    pool: Option<PoolLimits>,
+    /// The store's reply to each request. Without one, the request stays open.
+    pub reply: Option<Reply<'static>>,
     /// Whether the process is replaced by its snapshot after each slice.
     pub migrates: bool,
     /// The streams to the service `backend`. The service `silent` never accepts, and all others refuse.
@@ -32,6 +39,14 @@ pub struct Node {
 
 impl Node {
     pub fn start(module: &[u8], arguments: &[&str]) -> Node {
+        Node::with_pool(
+            module,
+            arguments,
+            Some(PoolLimits { instances: None, memory_bytes: u64::MAX }),
+        )
+    }
+
+    pub fn with_pool(module: &[u8], arguments: &[&str], pool: Option<PoolLimits>) -> Node {
         let mut module = module.to_vec();
         let now = Instant::from_nanos(0);
         let limits = Limits::default();
@@ -39,22 +54,42 @@ impl Node {
         let environment = &["A=b=c"];
         let config = Config { arguments, environment, listeners: 1, unix_nanos: 1 << 61, limits };
         let process = Process::new(testing::program(&module), &config, [1; 32], now).unwrap();
-        Node { process, now, migrates: false, calls: Vec::new(), writes: Vec::new() }
+        let reply = Some(Reply::Done);
+        Node {
+            image: module,
+            process,
+            now,
+            pool,
+            reply,
+            migrates: false,
+            calls: Vec::new(),
+            writes: Vec::new(),
+        }
     }
 
     /// Runs until the process waits or has ended.
     pub fn settle(&mut self) -> Status {
         for _ in 0..20_000 {
-            self.process.run(10_000, self.now);
-            if self.migrates {
-                self.process = testing::migrate(&mut self.process, Limits::default(), self.now);
-            }
-            self.serve();
+            self.run(10_000);
             if self.process.status() != Status::Runnable {
                 return self.process.status();
             }
         }
         panic!("it never rests: {}", self.report())
+    }
+
+    /// Gives the process one slice.
+    pub fn run(&mut self, fuel: u64) {
+        self.pool.into_iter().for_each(|pool| self.process.allow_pool(pool));
+        self.process.run(fuel, self.now);
+        let memory_bytes = self.pool.map_or(u64::MAX, |pool| pool.memory_bytes);
+        while self.process.usage().total_bytes() > memory_bytes {
+            assert!(self.process.end_an_instance(), "{}", self.report());
+        }
+        if self.migrates {
+            self.process = testing::migrate(&mut self.process, Limits::default(), self.now);
+        }
+        self.serve();
     }
 
     fn serve(&mut self) {
@@ -68,7 +103,9 @@ impl Node {
                 Output::Open { stream, .. } => self.process.streams_mut().abort(stream),
                 Output::Store { ticket, request } => {
                     self.writes.push(request.clone());
-                    self.process.handle_reply(ticket, Reply::Done, self.now).unwrap();
+                    if let Some(reply) = self.reply {
+                        self.process.handle_reply(ticket, reply, self.now).unwrap();
+                    }
                 }
                 _ => {}
             }
@@ -151,4 +188,8 @@ pub fn get(path: &str) -> String {
 
 pub fn post(path: &str, length: usize) -> String {
     format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n")
+}
+
+pub fn ok(body: &str) -> String {
+    format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }

@@ -8,6 +8,7 @@ pub(crate) mod logs;
 mod migrate;
 mod needs;
 mod options;
+mod pools;
 mod rollout;
 mod run;
 mod settings;
@@ -104,12 +105,12 @@ impl Command {
             Self::Scale { name, replicas, output } => {
                 run::scale(target, &name, replicas, output.is_json)
             }
-            Self::Ps(output) => list(&*target.open()?, "/v1/containers", output.is_json),
+            Self::Ps(output) => list_containers(&*target.open()?, output.is_json),
             Self::Snapshot(command) => snapshot::take(&*target.open()?, &command),
             Self::Migrate(command) => migrate::run(&*target.open()?, &command),
             Self::Drain(command) => drain::run(&*target.open()?, &command),
             Self::Rm { name } => remove(&*target.open()?, &name),
-            Self::Images(output) => list(&*target.open()?, "/v1/images", output.is_json),
+            Self::Images(output) => list(&*target.open()?, "/v1/images", output.is_json).map(drop),
         }
     }
 }
@@ -128,10 +129,20 @@ fn post_once(
     }
 }
 
-fn list(cluster: &dyn Cluster, path: &str, is_json: bool) -> anyhow::Result<()> {
+/// Prints a report, and returns it.
+fn list(cluster: &dyn Cluster, path: &str, is_json: bool) -> anyhow::Result<serde_json::Value> {
     let report = document(api::ask(cluster, path, None)?)?;
     let text = if is_json { format!("{report}\n") } else { to_tables(&report) };
-    Ok(write!(stdout(), "{text}")?)
+    write!(stdout(), "{text}")?;
+    Ok(report)
+}
+
+fn list_containers(cluster: &dyn Cluster, is_json: bool) -> anyhow::Result<()> {
+    let report = list(cluster, "/v1/containers", is_json)?;
+    if !is_json {
+        pools::suggest_instances(cluster, &report);
+    }
+    Ok(())
 }
 
 fn remove(cluster: &dyn Cluster, name: &str) -> anyhow::Result<()> {

@@ -5,6 +5,8 @@ use api::{Nodes, document};
 use sched::spec::{NO_CPU_LIMIT, Template};
 
 const MIB: u64 = 1 << 20;
+/// For each further instance of a pool: what a small component writes, and the buffers of two connections.
+const INSTANCE_BYTES: u64 = 256 << 10;
 /// The code of a module follows at most a dozen standard sections, and a few custom ones.
 const SECTIONS_MAX: usize = 64;
 /// Whoever asks for at most this many thousandths of a processor has probably meant whole processors.
@@ -40,7 +42,7 @@ pub(super) fn derive(
         // Its collector lets the heap reach 4 MiB, and each connection has stacks and buffers.
         (..4_096, true) => (8, 250),
         (_, true) => (16, 250),
-        (..384, _) => return Ok(()),
+        (..384, _) => (1, 50),
         // A small interpreter, or a database with its cache.
         (..2_048, _) => (4, 100),
         (..4_096, _) => (8, 250),
@@ -48,7 +50,8 @@ pub(super) fn derive(
         _ => (64, 250),
     };
     if !given.memory {
-        template.resources.memory_bytes = memory_mib * MIB;
+        let further = u64::from(template.instances.unwrap_or(1).saturating_sub(1));
+        template.resources.memory_bytes = memory_mib * MIB + further * INSTANCE_BYTES;
     }
     if !given.cpu {
         let limit = template.cpu_limit_millis.filter(|limit| *limit != NO_CPU_LIMIT);

@@ -24,6 +24,9 @@ pub(crate) struct Run {
     /// Number of replicas (default 1)
     #[arg(long, value_name = "N")]
     replicas: Option<u32>,
+    /// Requests that each replica of an HTTP component handles at a time (default 1; JavaScript: 8)
+    #[arg(long, value_name = "N")]
+    instances: Option<u16>,
     /// Memory of each replica, such as 2 or 512Ki (default: 1 to 64, depending on the program)
     #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
     memory: Option<u64>,
@@ -158,6 +161,7 @@ impl Run {
             "user": self.user,
             "secrets": self.secret,
             "replicas": self.replicas,
+            "instances": self.instances,
             "priority": self.priority,
             "reserved": self.reserved,
             "restart": self.restart,

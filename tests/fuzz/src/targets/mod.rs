@@ -166,6 +166,12 @@ pub(crate) const ALL: &[Target] = &[
         wasi_calls::run,
     ),
     target(
+        "wasi_pool",
+        "the same for a pool whose instances come and go",
+        300,
+        wasi_calls::run_in_pool,
+    ),
+    target(
         "wasi_snapshot",
         "forged snapshots of a process: refused, or it stays sound",
         1_000,

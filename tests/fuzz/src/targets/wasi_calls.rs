@@ -5,10 +5,18 @@ use crate::container::Container;
 use crate::input::Input;
 
 pub(super) fn run(bytes: &[u8]) {
+    compare(bytes, Container::step);
+}
+
+pub(super) fn run_in_pool(bytes: &[u8]) {
+    compare(bytes, Container::step_in_pool);
+}
+
+fn compare(bytes: &[u8], step: fn(&mut Container, &mut Input<'_>)) {
     let [plain, restless] = [false, true].map(|is_restless| {
         let (mut container, mut input) = (Container::new(is_restless), Input::new(bytes));
         while !input.is_empty() {
-            container.step(&mut input);
+            step(&mut container, &mut input);
         }
         (container.process.digest(container.now), container.history)
     });

@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::traffic::Load;
 use harness::{Cluster, resp, wait};
 use serde_json::{Value, json};
 
-use super::mesh::load::Load;
 use super::{NODES, SERVER, World, require_guests, sizes};
 
 const VALUE_BYTES: usize = 200_000;

@@ -1,9 +1,9 @@
 //! Where the scheduler puts containers, and how it makes room. These tests need the guests.
 
 use anyhow::{Context, Result, ensure};
+use harness::traffic::Load;
 use harness::{Cluster, program};
 
-use super::mesh::load::Load;
 use super::migration::{Stream, nodes_of};
 use super::{CHURN, World, require_guests};
 

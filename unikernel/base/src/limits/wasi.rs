@@ -9,6 +9,12 @@ pub const WASI_LISTENERS_MAX: usize = 16;
 /// Maximum number of streams that wait at one listener to be accepted.
 pub const WASI_BACKLOG_MAX: usize = 32;
 
+/// Maximum number of instances in the pool of a process.
+pub const WASI_INSTANCES_MAX: usize = 100;
+
+/// Default for the instances of a program that starts afresh for each request.
+pub const WASI_STATELESS_INSTANCES_DEFAULT: usize = 8;
+
 /// Default for the streams to a process, and for the streams from it.
 pub const WASI_STREAMS_DEFAULT: usize = 64;
 
@@ -61,8 +67,8 @@ pub const WASI_LOG_DEFAULT_BYTES: usize = 16 * 1_024;
 /// The highest limit on it.
 pub const WASI_LOG_MAX_BYTES: usize = 1_024 * 1_024;
 
-/// Maximum total size of the values of all keys that a process has open.
-pub const WASI_VALUES_MAX_BYTES: usize = 128 * 1_024;
+/// The values of all keys that a process has open may have this size together, however little memory it has.
+pub const WASI_VALUES_MIN_BYTES: usize = 128 * 1_024;
 
 /// Maximum number of keys in one page of a listing.
 pub const WASI_LISTED_KEYS_MAX: usize = 32;
@@ -77,4 +83,4 @@ pub const WASI_SUBSCRIPTIONS_MAX: usize = 1_024;
 pub const WASI_STEP_BYTES: usize = 16 * 1_024;
 
 const _: () = assert!(WASI_PATH_MAX_BYTES > super::KEY_MAX_BYTES + "/kv/".len());
-const _: () = assert!(WASI_VALUES_MAX_BYTES <= super::VALUE_MAX_BYTES);
+const _: () = assert!(WASI_VALUES_MIN_BYTES <= super::VALUE_MAX_BYTES);

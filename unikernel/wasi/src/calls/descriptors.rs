@@ -1,5 +1,6 @@
 //! Calls that inspect, move, accept and close descriptors.
 
+use super::pool::PoolAdvice;
 use super::{Arguments, Context, Halt, Outcome};
 use crate::descriptors::{ALL_FLAGS, Descriptor, NONBLOCK, Target};
 use crate::errno::{Errno, require};
@@ -95,15 +96,18 @@ pub(super) fn fd_renumber(context: &mut Context<'_>, [from, to, ..]: Arguments) 
         context.commit_truncation(to)?;
         context.close(to)?;
         let descriptor = context.system.descriptors.take(from)?;
-        context.system.descriptors.put(to, descriptor);
+        context.system.descriptors.put(to, descriptor, context.task.slot);
     }
     Ok(0)
 }
 
 pub(super) fn fd_advise(
     context: &mut Context<'_>,
-    [fd, _, _, advice, ..]: Arguments,
+    [fd, offset, _, advice, ..]: Arguments,
 ) -> Outcome<u64> {
+    if let Some(advice) = PoolAdvice::from_number(advice) {
+        return context.advise_pool(fd, advice, offset != 0).map(|()| 0);
+    }
     context.size(fd)?;
     require(advice <= LAST_ADVICE, Errno::Inval)?;
     Ok(0)
@@ -205,11 +209,12 @@ pub(super) fn sock_accept(context: &mut Context<'_>, [fd, flags, ..]: Arguments)
     let flags = flags_from(flags)?;
     let accepted = context.system.descriptors.vacancy()?;
     context.system.streams.note_waiting(listener);
+    if context.connections_at(listener) == 0 {
+        return Err(if_empty);
+    }
     let id = context.system.streams.accept(listener).ok_or(if_empty)?;
-    context
-        .system
-        .descriptors
-        .put(accepted, Descriptor::new(Target::Stream(id), flags, inherited, 0));
+    let descriptor = Descriptor::new(Target::Stream(id), flags, inherited, 0);
+    context.system.descriptors.put(accepted, descriptor, context.task.slot);
     Ok(accepted)
 }
 

@@ -26,9 +26,9 @@ pub(super) fn fd_readdir(
     [fd, buffer, length, cookie, ..]: Arguments,
 ) -> Outcome<u64> {
     let directory = context.directory(fd)?;
-    let done = context.system.call.progress.min(length);
+    let done = context.task.call.progress.min(length);
     context.check(buffer, length)?;
-    let cookie = if done == 0 { cookie } else { context.system.call.cursor };
+    let cookie = if done == 0 { cookie } else { context.task.call.cursor };
     let Some(entry) = context.entry(directory, cookie)? else { return Ok(done) };
     let mut bytes = heap::buffer(HEADER_BYTES as usize + entry.name.len())?;
     for word in
@@ -39,7 +39,7 @@ pub(super) fn fd_readdir(
     bytes.extend_from_slice(&entry.name);
     bytes.truncate((length - done) as usize);
     context.write(buffer + done, &bytes)?;
-    let call = &mut context.system.call;
+    let call = &mut context.task.call;
     call.progress = done + bytes.len() as u64;
     call.cursor = entry.next_cookie;
     if call.progress < length { Err(Halt::Continue) } else { Ok(length) }
@@ -48,8 +48,11 @@ pub(super) fn fd_readdir(
 impl Context<'_> {
     fn entry(&mut self, directory: Inode, cookie: u64) -> Outcome<Option<Entry>> {
         self.charge(2 * SEARCH_FUEL + 4 * self.system.files.len());
-        if directory == KV && cookie == 0 {
-            self.system.store.page = Page::default();
+        if directory == KV {
+            self.claim_store()?;
+            if cookie == 0 {
+                self.system.store.page = Page::default();
+            }
         }
         self.system.files.note_access(directory, self.system.clock.calendar());
         let files = &self.system.files;

@@ -84,7 +84,7 @@ pub(super) fn clock_time_get(context: &mut Context<'_>, [clock, ..]: Arguments) 
     match clock {
         REALTIME => Ok(context.system.clock.calendar()),
         MONOTONIC => Ok(context.system.clock.monotonic.saturating_add(MONOTONIC_START)),
-        PROCESS_TIME | THREAD_TIME => Ok(context.fuel_used),
+        PROCESS_TIME | THREAD_TIME => Ok(context.system.meter.fuel_used()),
         _ => Err(Errno::Inval.into()),
     }
 }
@@ -94,21 +94,21 @@ pub(super) fn random_get(
     [buffer, length, ..]: Arguments,
 ) -> Outcome<u64> {
     context.check(buffer, length)?;
-    let done = context.system.call.progress.min(length);
+    let done = context.task.call.progress.min(length);
     let bytes = context.random_bytes((length - done) as usize)?;
     context.write(buffer + done, &bytes)?;
-    context.system.call.progress = done + bytes.len() as u64;
-    if context.system.call.progress < length { Err(Halt::Continue) } else { Ok(0) }
+    context.task.call.progress = done + bytes.len() as u64;
+    if context.task.call.progress < length { Err(Halt::Continue) } else { Ok(0) }
 }
 
 /// Restores the first pages of the memory. A step looks at up to 256 chunks, and resets at most one.
 pub(super) fn memory_reset(context: &mut Context<'_>, [pages, ..]: Arguments) -> Outcome<u64> {
     context.check(0, pages * PAGE_BYTES)?;
     let count = (pages * PAGE_BYTES) as usize / CHUNK_BYTES;
-    let start = count.min(context.system.call.progress as usize);
+    let start = count.min(context.task.call.progress as usize);
     let end = count.min(start + 256);
     let done = context.memory.reset_chunk(start..end).map_or(end, |index| index + 1);
     context.charge(ALLOCATION_FUEL as usize);
-    context.system.call.progress = done as u64;
+    context.task.call.progress = done as u64;
     if done < count { Err(Halt::Continue) } else { Ok(0) }
 }

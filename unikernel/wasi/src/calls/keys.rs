@@ -10,6 +10,12 @@ use crate::heap::{self, OutOfMemory};
 use crate::store::{Operation, Request};
 
 impl Context<'_> {
+    /// Blocks while another worker uses the store.
+    pub(super) fn claim_store(&mut self) -> Outcome<()> {
+        self.task.call.wants_store = !self.system.store.claim(self.task.slot);
+        if self.task.call.wants_store { Err(Halt::Block) } else { Ok(()) }
+    }
+
     /// Blocks at first, and returns the answer when the call is entered again.
     pub(super) fn ask(
         &mut self,
@@ -17,6 +23,7 @@ impl Context<'_> {
         key: &[u8],
         value: &[u8],
     ) -> Outcome<Vec<u8>> {
+        self.claim_store()?;
         if let Some(answer) = self.system.store.take_answer() {
             let value = answer?;
             self.charge(value.len() / BYTES_PER_FUEL);
@@ -40,11 +47,9 @@ impl Context<'_> {
         let mut open =
             OpenKey { key: heap::copy(key)?, value: Vec::new(), truncation: Truncation::Done };
         // The progress is 1 once the key is known to exist.
-        if how.creates && (how.is_exclusive || !how.truncates) && self.system.call.progress == 0 {
+        if how.creates && (how.is_exclusive || !how.truncates) && self.task.call.progress == 0 {
             match self.ask(Operation::Create, key, &[]) {
-                Err(Halt::Error(Errno::Exist)) if !how.is_exclusive => {
-                    self.system.call.progress = 1
-                }
+                Err(Halt::Error(Errno::Exist)) if !how.is_exclusive => self.task.call.progress = 1,
                 outcome => return outcome.map(|_| Target::Key(open)),
             }
         }

@@ -110,10 +110,10 @@ pub(super) fn fd_allocate(
     require(descriptor.may(rights::WRITE), Errno::Badf)?;
     require(offset as i64 >= 0 && length as i64 > 0, Errno::Inval)?;
     let Target::File(inode) = descriptor.target else { return Err(Errno::NotSup.into()) };
-    let start = offset + system.call.progress.min(length - 1);
+    let start = offset + context.task.call.progress.min(length - 1);
     let end = offset + length;
     let reached = system.files.allocate(inode, start, end, system.clock.calendar())?;
-    system.call.progress = reached - offset;
+    context.task.call.progress = reached - offset;
     if reached < end { Err(Halt::Continue) } else { Ok(0) }
 }
 

@@ -11,6 +11,7 @@ mod metadata;
 mod names;
 mod paths;
 mod poll;
+mod pool;
 mod table;
 mod transfer;
 
@@ -22,7 +23,8 @@ use wasm::{CHUNK_BYTES, Memory, Trap};
 use crate::errno::{Errno, require};
 use crate::heap::{self, OutOfMemory};
 use crate::rights::Rights;
-use crate::system::{Call, System};
+use crate::system::System;
+use crate::worker::{Call, Task};
 
 /// Fuel for entering a call.
 const ENTRY_FUEL: u64 = 128;
@@ -57,18 +59,17 @@ type Outcome<T> = Result<T, Halt>;
 /// One step of a call.
 pub(crate) struct Context<'a> {
     memory: &'a mut Memory,
+    task: &'a mut Task,
     system: &'a mut System,
-    /// By the process, before this step.
-    fuel_used: u64,
 }
 
 impl<'a> Context<'a> {
     pub(crate) fn new(
         memory: &'a mut Memory,
+        task: &'a mut Task,
         system: &'a mut System,
-        fuel_used: u64,
     ) -> Context<'a> {
-        Context { memory, system, fuel_used }
+        Context { memory, task, system }
     }
 
     /// Enters a function, or else closes the highest descriptor of a program that has ended.
@@ -77,11 +78,17 @@ impl<'a> Context<'a> {
         function: Option<&Function>,
         arguments: Arguments,
     ) -> Outcome<()> {
-        let call = self.system.call;
+        let call = self.task.call;
         let now = self.system.clock.monotonic;
         let began = if call.has_begun { call.began } else { now };
-        self.system.call =
-            Call { has_begun: true, began, is_blocked: false, deadline: u64::MAX, ..call };
+        self.task.call = Call {
+            has_begun: true,
+            began,
+            progress: call.progress,
+            cursor: call.cursor,
+            deadline: u64::MAX,
+            ..Call::default()
+        };
         self.system.streams.has_changed = false;
         let touched = self.memory.touched_bytes();
         let blocks = self.system.files.blocks.used();
@@ -90,7 +97,8 @@ impl<'a> Context<'a> {
             None => self.close(self.system.descriptors.end() as u64 - 1),
         };
         let chunks = (self.memory.touched_bytes() - touched) / CHUNK_BYTES as u64;
-        let System { call, meter, files, .. } = self.system;
+        let System { meter, files, .. } = self.system;
+        let call = &mut self.task.call;
         let used = files.blocks.used();
         let allocated = used.saturating_sub(blocks) as u64;
         let freed = blocks.saturating_sub(used) as u64;

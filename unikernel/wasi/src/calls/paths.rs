@@ -102,7 +102,7 @@ impl Context<'_> {
 
     /// The rest of a blocking `path_open` of a service, whose descriptor is the call's progress less 1.
     fn await_connection(&mut self) -> Outcome<u64> {
-        let fd = self.system.call.progress - 1;
+        let fd = self.task.call.progress - 1;
         match self.system.streams.writable(self.stream(fd)?) {
             Err(Errno::Again) => Err(Halt::Block),
             Err(Errno::ConnRefused) => self.close(fd).and(Err(Errno::ConnRefused.into())),
@@ -124,7 +124,7 @@ pub(super) fn path_open(
     require((wanted | to_inherit as Rights) & rights::ALL & !inherited == 0, Errno::NotCapable)?;
     let follow = if how.is_exclusive { Follow::Never } else { follow_from(lookup) };
     let location = context.resolve(directory, &mut path, follow)?;
-    if matches!(location, Location::Service(_)) && context.system.call.progress > 0 {
+    if matches!(location, Location::Service(_)) && context.task.call.progress > 0 {
         return context.await_connection();
     }
     let fd = context.system.descriptors.vacancy()?;
@@ -143,9 +143,9 @@ pub(super) fn path_open(
         }
     };
     let descriptor = Descriptor::new(target, flags, inherited, (READ | WRITE) & !wanted);
-    context.system.descriptors.put(fd, descriptor);
+    context.system.descriptors.put(fd, descriptor, context.task.slot);
     if matches!(location, Location::Service(_)) && flags & NONBLOCK == 0 {
-        context.system.call.progress = fd + 1;
+        context.task.call.progress = fd + 1;
         return Err(Halt::Block);
     }
     Ok(fd)

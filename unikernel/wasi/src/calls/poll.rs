@@ -77,7 +77,7 @@ pub(super) fn poll_oneoff(
 
 impl Context<'_> {
     fn poll_clock(&mut self, clock: u64, timeout: u64, is_absolute: bool) -> Readiness {
-        let call = &mut self.system.call;
+        let call = &mut self.task.call;
         let deadline = match (clock, is_absolute) {
             (REALTIME | MONOTONIC, false) => call.began.saturating_add(timeout),
             (REALTIME, true) => timeout.saturating_sub(self.system.clock.origin),
@@ -96,7 +96,7 @@ impl Context<'_> {
         match descriptor.target {
             Target::Listener(listener) => {
                 require(reads, Errno::Again)?;
-                let waiting = streams.backlog(listener);
+                let waiting = self.connections_at(listener);
                 self.system.streams.note_waiting(listener);
                 self.system.streams.note_poll(None);
                 require(waiting > 0, Errno::Again).map(|()| Ready::with(waiting))

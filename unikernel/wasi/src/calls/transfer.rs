@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::limits::{WASI_STEP_BYTES, WASI_VALUES_MAX_BYTES, WASI_VECTORS_MAX};
+use base::limits::{WASI_STEP_BYTES, WASI_VECTORS_MAX};
 
 use super::{Arguments, Context, Halt, Outcome};
 use crate::descriptors::{APPEND, NONBLOCK, Target};
@@ -47,7 +47,7 @@ impl Context<'_> {
     fn vectors(&mut self, address: u64, count: u64) -> Outcome<Vectors> {
         require(count <= WASI_VECTORS_MAX as u64, Errno::Inval)?;
         self.charge(8 * count as usize);
-        let done = self.system.call.progress;
+        let done = self.task.call.progress;
         let vectors = Vectors { table: self.read(address, 8 * count)?, done, left: 0 };
         let mut total = 0;
         for (address, length) in vectors.all() {
@@ -84,7 +84,7 @@ impl Context<'_> {
 
     /// Turns the outcome of a step (its bytes, and whether more may follow) into that of the call.
     fn conclude(&mut self, step: Outcome<(usize, bool)>, waits: bool) -> Outcome<u64> {
-        let progress = &mut self.system.call.progress;
+        let progress = &mut self.task.call.progress;
         match step {
             Ok((count, has_more)) => {
                 *progress += count as u64;
@@ -106,7 +106,7 @@ impl Context<'_> {
     ) -> Outcome<u64> {
         let descriptor = self.system.descriptors.get(fd)?;
         require(descriptor.may(rights::READ), Errno::Badf)?;
-        let wants_more = self.system.call.progress == 0 || flags & WAIT_FOR_ALL != 0;
+        let wants_more = self.task.call.progress == 0 || flags & WAIT_FOR_ALL != 0;
         let waits = wants_more && descriptor.flags & NONBLOCK == 0;
         let step = self
             .vectors(table, count)
@@ -188,6 +188,9 @@ impl Context<'_> {
                 count = self.allowance(count.min(self.system.streams.writable(id)?))?;
                 let bytes = self.gather(vectors, count)?;
                 self.system.streams.write(id, &bytes)?;
+                if let Some(assignment) = &mut self.task.assignment {
+                    assignment.is_answered |= assignment.client == id;
+                }
                 self.system.meter.note_out(count);
             }
             Target::File(inode) => {
@@ -199,7 +202,7 @@ impl Context<'_> {
             // In one step, so that it is atomic.
             Target::Key(_) => {
                 count = vectors.left;
-                require(count <= WASI_VALUES_MAX_BYTES, Errno::Fbig)?;
+                require(count <= self.system.store.value_bytes_max, Errno::Fbig)?;
                 let bytes = self.gather(vectors, count)?;
                 self.write_key(fd, offset, appends, &bytes)?;
             }

@@ -19,8 +19,11 @@ pub(super) enum Turn {
 
 impl Streams {
     /// The only client that waits for the start of an answer; if none does, the only one that waits for the
-    /// rest. With several, any choice could be wrong.
+    /// rest. With several, any choice could be wrong. A pool knows the client for certain.
     pub fn served(&self) -> Option<StreamId> {
+        if self.is_pooled() {
+            return self.serving;
+        }
         for turn in [Turn::Asked, Turn::Answering] {
             let mut found =
                 self.streams.iter().filter(|it| it.turn == turn && !it.has_output_ended);
@@ -29,6 +32,11 @@ impl Streams {
             }
         }
         None
+    }
+
+    /// The clients from which the program has read since it has last written to them.
+    pub fn unanswered(&self) -> impl Iterator<Item = StreamId> {
+        self.streams.iter().filter(|it| it.turn == Turn::Asked).map(|it| StreamId(it.id))
     }
 
     /// The client that was [served](Self::served) when the program opened this stream to a service, or wrote

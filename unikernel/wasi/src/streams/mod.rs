@@ -2,6 +2,7 @@
 
 mod causes;
 mod fairness;
+mod parking;
 mod saving;
 
 use alloc::collections::VecDeque;
@@ -49,12 +50,18 @@ pub struct Streams {
     pub(crate) has_changed: bool,
     /// No stream before this position has anything to report.
     first_notice: usize,
+    /// The listener that a pool serves. Its streams are [parked](Holder::Parked) instead of in its backlog.
+    pooled: Option<u8>,
+    /// In a pool, the client for which the program is working. It is not saved.
+    pub(crate) serving: Option<StreamId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Holder {
     /// It waits at this listener.
     Backlog(u8),
+    /// It waits at the listener of the pool, which offers it when it has input.
+    Parked,
     #[default]
     Descriptor,
     /// The program has closed it.
@@ -80,6 +87,10 @@ struct Stream {
     is_released: bool,
     /// Non-blocking reads since it was polled.
     reads: u8,
+    /// The monotonic time at which it was parked last, once that is known.
+    parked_at: Option<u64>,
+    /// Whether the owner has done something to it since the pool has looked.
+    has_changed: bool,
     notices: Notices,
     turn: Turn,
 }
@@ -108,7 +119,7 @@ impl Streams {
         matches!(self.backlogs.get(listener), Some(Some(1..)))
     }
 
-    /// Whether a stream has yet to be accepted.
+    /// Whether a stream has yet to be accepted, by a program without a pool.
     pub fn is_in_backlog(&self, id: StreamId) -> bool {
         self.get(id).is_some_and(|stream| matches!(stream.holder, Holder::Backlog(_)))
     }
@@ -120,6 +131,11 @@ impl Streams {
     pub fn connect(&mut self, listener: usize) -> Result<StreamId, Refusal> {
         let waiting =
             self.backlogs.get(listener).copied().flatten().ok_or(Refusal::NotListening)?;
+        if self.pooled == Some(listener as u8) {
+            self.has_changed = true;
+            let stream = Stream { holder: Holder::Parked, ..Stream::default() };
+            return self.add(stream).map_err(|_| Refusal::Full);
+        }
         if usize::from(waiting) >= WASI_BACKLOG_MAX {
             return Err(Refusal::Full);
         }
@@ -203,9 +219,13 @@ impl Streams {
         stream.input = VecDeque::new();
         stream.output = VecDeque::new();
         stream.is_reset = true;
-        if let Holder::Backlog(listener) = stream.holder {
-            stream.holder = Holder::Nobody;
-            self.leave_backlog(listener);
+        match stream.holder {
+            Holder::Backlog(listener) => {
+                stream.holder = Holder::Nobody;
+                self.leave_backlog(listener);
+            }
+            Holder::Parked => stream.holder = Holder::Nobody,
+            Holder::Descriptor | Holder::Nobody => {}
         }
     }
 }
@@ -223,6 +243,8 @@ impl Streams {
             has_polled: false,
             has_changed: false,
             first_notice: 0,
+            pooled: None,
+            serving: None,
         }
     }
 
@@ -254,7 +276,9 @@ impl Streams {
     fn for_owner(&mut self, id: StreamId) -> Option<&mut Stream> {
         self.get(id).filter(|stream| !stream.is_released)?;
         self.has_changed = true;
-        self.get_mut(id)
+        let stream = self.get_mut(id)?;
+        stream.has_changed = true;
+        Some(stream)
     }
 
     /// The directions have separate limits, so that clients cannot keep a program from reaching a service.
@@ -301,6 +325,9 @@ impl Streams {
     }
 
     pub(crate) fn accept(&mut self, listener: u8) -> Option<StreamId> {
+        if self.pooled == Some(listener) {
+            return self.unpark();
+        }
         let stream = self.streams.iter_mut().find(|it| it.holder == Holder::Backlog(listener))?;
         stream.holder = Holder::Descriptor;
         let id = StreamId(stream.id);
@@ -309,6 +336,9 @@ impl Streams {
     }
 
     pub(crate) fn close_listener(&mut self, listener: u8) {
+        if self.pooled == Some(listener) {
+            self.release_parked(true, &|_| true);
+        }
         while let Some(id) = self.accept(listener) {
             self.release(id, true);
         }

@@ -11,6 +11,7 @@ use crate::heap;
 use crate::record::{Loader, Result, Saver, check};
 
 /// The tags of the other holders are the numbers of the listeners.
+const PARKED: u8 = 253;
 const DESCRIPTOR: u8 = 254;
 const NOBODY: u8 = 255;
 
@@ -24,6 +25,7 @@ impl Streams {
         for stream in &self.streams {
             s.number(stream.id).tag(match stream.holder {
                 Holder::Backlog(listener) => listener,
+                Holder::Parked => PARKED,
                 Holder::Descriptor => DESCRIPTOR,
                 Holder::Nobody => NOBODY,
             });
@@ -76,7 +78,12 @@ impl Streams {
             let is_held = !stream.is_released || stream.holder == Holder::Descriptor;
             check((lowest..self.next_id).contains(&stream.id) && is_named && is_held, "stream")?;
             let is_used = stream.is_outbound || stream.is_reset || stream.has_output_ended;
-            check(!is_used || !matches!(stream.holder, Holder::Backlog(_)), "backlog")?;
+            let is_in_place = match stream.holder {
+                Holder::Backlog(listener) => !is_used && self.pooled != Some(listener),
+                Holder::Parked => !is_used && self.is_pool_listening(),
+                Holder::Descriptor | Holder::Nobody => true,
+            };
+            check(is_in_place, "backlog")?;
             lowest = stream.id + 1;
         }
         check(lowest <= self.next_id, "stream")?;
@@ -103,6 +110,7 @@ impl Stream {
         Ok(Stream {
             id: l.number(),
             holder: match l.tag() {
+                PARKED => Holder::Parked,
                 DESCRIPTOR => Holder::Descriptor,
                 NOBODY => Holder::Nobody,
                 listener if usize::from(listener) < WASI_LISTENERS_MAX => Holder::Backlog(listener),
@@ -118,6 +126,8 @@ impl Stream {
             is_reset: l.flag(),
             is_released: l.flag(),
             reads: if l.is_version_2 { 0 } else { l.tag() },
+            parked_at: None,
+            has_changed: false,
             turn: Default::default(),
             notices: Notices { open: true, readable: true, writable: true, awaits_credit: true },
         })

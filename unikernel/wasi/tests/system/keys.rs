@@ -1,6 +1,6 @@
 //! `/kv`: which requests a call makes, and how failures reach the program.
 
-use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX, WASI_VALUES_MAX_BYTES};
+use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX, WASI_VALUES_MIN_BYTES};
 use wasi::Operation::{self, Append, Create, Delete, Get, List, Overwrite, Put};
 use wasi::{Limits, Reply, ReplyError, Request, Status, Ticket};
 
@@ -143,12 +143,12 @@ fn a_listing_continues_across_pages_and_skips_keys_without_a_path() {
 
 #[test]
 fn the_limits_on_keys_and_values() {
-    for length in [WASI_VALUES_MAX_BYTES, WASI_VALUES_MAX_BYTES + 1, 3 * WASI_VALUES_MAX_BYTES] {
-        let mut puppet = Puppet::new(Limits::default());
-        let fits = length == WASI_VALUES_MAX_BYTES;
+    for length in [WASI_VALUES_MIN_BYTES, WASI_VALUES_MIN_BYTES + 1, 3 * WASI_VALUES_MIN_BYTES] {
+        let mut puppet = Puppet::new(with_memory(512 << 10));
+        let fits = length == WASI_VALUES_MIN_BYTES;
         let fd = puppet.open("kv/k", CREATE | TRUNCATE).unwrap();
         assert_eq!(puppet.write(fd, &pattern(length)), Err(if fits { BLOCKED } else { FBIG }));
-        let mut puppet = Puppet::new(Limits::default());
+        let mut puppet = Puppet::new(with_memory(512 << 10));
         assert_eq!(open_existing(&mut puppet, 0, &pattern(length)).is_ok(), fits);
         // The limit applies to all open keys together.
         assert_eq!(open_existing(&mut puppet, 0, b"x").err(), fits.then_some(FBIG));
@@ -160,4 +160,19 @@ fn the_limits_on_keys_and_values() {
     let outcomes =
         lengths.map(|it| puppet.open(&format!("kv/{}", "k".repeat(it)), CREATE | TRUNCATE));
     assert_eq!(outcomes, [Ok(5), Err(NAMETOOLONG), Err(NAMETOOLONG)]);
+}
+
+fn with_memory(touched_bytes: u64) -> Limits {
+    Limits { runtime: wasm::Limits { touched_bytes, ..Default::default() }, ..Limits::default() }
+}
+
+#[test]
+fn with_more_memory_values_may_be_as_large_as_those_of_clients() {
+    for (memory_mib, most) in [(1, 256 << 10), (4, 1 << 20), (64, 1 << 20)] {
+        for length in [most, most + 1] {
+            let mut puppet = Puppet::new(with_memory(memory_mib << 20));
+            let opened = open_existing(&mut puppet, 0, &pattern(length));
+            assert_eq!(opened.err(), (length > most).then_some(FBIG), "{memory_mib} MiB");
+        }
+    }
 }

@@ -123,6 +123,11 @@ impl Instance {
         (values + elements.sum::<usize>() * size_of::<u32>() + chunks) as u64
     }
 
+    /// The heap memory of its stack, which only grows.
+    pub fn stack_bytes(&self) -> u64 {
+        (size_of_val(&self.stack[..]) + size_of_val(&self.frames[..])) as u64
+    }
+
     /// The module from which it was made.
     pub fn module(&self) -> &Rc<Module> {
         &self.members[0].module

@@ -48,6 +48,11 @@ impl Restorer {
         })
     }
 
+    /// The total size in bytes of the chunks that it has.
+    pub fn touched_bytes(&self) -> u64 {
+        self.0.memory().touched_bytes()
+    }
+
     /// Checks the record and the chunks, and returns the instance, stopped as the original was.
     ///
     /// # Errors

@@ -34,17 +34,17 @@ fn shares_on_a_fast_machine(programs: &[(u32, Option<u32>)]) -> Vec<u64> {
         run(&mut world, &format!("spin{number}"), &program(SPIN), settings);
     }
     world.time_per_step = Some(Duration::from_micros(10));
-    let mut compute_for = |millis| {
-        world.pass_ms(millis);
-        let status = get(&mut world, "/v1/schedule");
-        Vec::from_iter(
-            status["replicas"].as_array().unwrap().iter().map(|it| it["cpu_us"].as_u64().unwrap()),
-        )
+    let cpu_times_us = |world: &mut World| -> Vec<u64> {
+        let status = get(world, "/v1/schedule");
+        let replicas = status["replicas"].as_array().unwrap();
+        replicas.iter().map(|it| it["cpu_us"].as_u64().unwrap()).collect()
     };
     // By then, the programs have used up their bursts.
-    let before = compute_for(1_500);
-    let after = compute_for(1_000);
-    after.iter().zip(before).map(|(after, before)| (after - before) / 1_000).collect()
+    world.pass_ms(1_500);
+    let (start, before) = (world.now(), cpu_times_us(&mut world));
+    world.pass_ms(1_000);
+    let (elapsed_ms, after) = (world.now().since(start).as_millis(), cpu_times_us(&mut world));
+    after.iter().zip(before).map(|(after, before)| (after - before) / elapsed_ms).collect()
 }
 
 fn fuel_of_spinners(world: &mut World) -> Vec<u64> {

@@ -255,3 +255,15 @@ fn a_program_without_a_lease_costs_no_time_and_goes_on_when_that_is_renewed() {
     let status = get(&mut world, "/v1/schedule");
     assert_eq!([&status["lapses"], &status["starts"]], [1, 2]);
 }
+
+#[test]
+fn a_request_that_crashes_a_replica_is_not_repeated_at_the_others() {
+    let mut world = World::with_containers();
+    run(&mut world, "web", &server_with(200, "v1", "", "unreachable"), json!({ "replicas": 3 }));
+    world.pass_ms(1_500);
+    let client = world.connect_many(mesh::MESH_PORT, 1);
+    let responses = world.send_all(&client, "GET / HTTP/1.1\r\nHost: web\r\n\r\n");
+    assert!(responses[0].starts_with("HTTP/1.1 500"), "{responses:?}");
+    world.pass_ms(500);
+    assert_eq!(get(&mut world, "/v1/schedule")["failures"], 1);
+}

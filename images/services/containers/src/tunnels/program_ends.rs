@@ -1,6 +1,7 @@
 //! The ends of tunnels at the owner of a replica. Each is joined to a stream of the program, and moves with
 //! it.
 
+mod crashes;
 mod crowding;
 mod end;
 mod moving;
@@ -243,6 +244,8 @@ impl ProgramEnds {
             (Stage::Joined(stream), Some(run)) => {
                 if run.process.streams().is_outbound(stream) {
                     self.spans.note_input(ProgramStream { epoch, stream }, now);
+                } else if !program_end.awaits_response {
+                    program_end.awaits_response = crashes::begins_request(bytes);
                 }
                 run.process.streams_mut().send(stream, bytes)
             }
@@ -343,6 +346,7 @@ impl ProgramEnds {
         };
         end.set_room(room);
         if traffic_of(end).sent > sent {
+            program_end.awaits_response = false;
             if let Some(request) = &mut program_end.request {
                 request.answered = Some(now);
             }

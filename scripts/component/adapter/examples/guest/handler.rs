@@ -4,11 +4,13 @@ use alloc::format;
 use core::sync::atomic::AtomicU32;
 use core::sync::atomic::Ordering::Relaxed;
 
+use wasip2::filesystem::types::{DescriptorFlags, OpenFlags, PathFlags};
 use wasip2::http::outgoing_handler;
 use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, IncomingResponse, OutgoingBody,
     OutgoingRequest, OutgoingResponse, RequestOptions, ResponseOutparam, Scheme,
 };
+use wasip2::io::streams::StreamError;
 
 use crate::{copy, write};
 
@@ -48,9 +50,37 @@ extern "C" fn handle(request: u32, out: u32) {
             }
             Err(error) => answer(out, &format!("{error:?}")),
         },
+        ("trap", _) => panic!("on purpose"),
+        ("exit", _) => wasip2::cli::exit::exit(Err(())),
+        ("cut", _) => {
+            write(&core::mem::ManuallyDrop::new(begin(out, Fields::new())).write().unwrap(), "a");
+            panic!("too late")
+        }
+        ("spin", _) => loop {
+            COUNT.fetch_add(1, Relaxed);
+        },
+        ("hog", _) => loop {
+            core::hint::black_box(alloc::vec![1_u8; 4_096]);
+        },
+        ("sleep", ms) => {
+            let nanos = ms.parse::<u64>().unwrap() * 1_000_000;
+            wasip2::clocks::monotonic_clock::subscribe_duration(nanos).block();
+            answer(out, "awake");
+        }
+        ("put", length) => answer(out, &format!("{}", put(length.parse().unwrap()).is_ok())),
         ("grow", _) => answer(out, &format!("pages {}", core::arch::wasm32::memory_grow::<0>(100))),
         _ => answer(out, &format!("request {}", COUNT.fetch_add(1, Relaxed))),
     }
+}
+
+/// Replaces the value of a key, in the pieces in which the C library writes it.
+fn put(length: usize) -> Result<(), StreamError> {
+    let (root, _) = wasip2::filesystem::preopens::get_directories().remove(0);
+    let how = OpenFlags::CREATE | OpenFlags::TRUNCATE;
+    let key = root.open_at(PathFlags::empty(), "kv/key", how, DescriptorFlags::WRITE).unwrap();
+    let (output, piece) = (key.write_via_stream(0).unwrap(), alloc::vec![7; 4_096]);
+    let mut sizes = (0..length).step_by(piece.len()).map(|done| piece.len().min(length - done));
+    sizes.try_for_each(|size| output.blocking_write_and_flush(&piece[..size]))
 }
 
 fn begin(out: ResponseOutparam, fields: Fields) -> OutgoingBody {

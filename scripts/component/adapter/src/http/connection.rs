@@ -78,6 +78,11 @@ impl Connection {
         if !is_due && events.of(self.channel.fd).is_none() {
             return None;
         }
+        self.read(now)
+    }
+
+    /// As [`Connection::advance`], without asking whether there is anything to read.
+    pub fn read(&mut self, now: u64) -> Option<Box<Exchange>> {
         self.skip_rest(now);
         let outcome = self.read_head(now).and_then(|()| self.read_body(now));
         if let Err(invalid) = outcome {
@@ -92,12 +97,21 @@ impl Connection {
         }
     }
 
+    /// Gives the connection to any instance of the pool, if nothing of the last request is left to do.
+    pub fn park_if_idle(&mut self) {
+        let is_idle =
+            matches!(&self.phase, Phase::Rest(rest) if !rest.is_open() && !rest.has_failed());
+        if is_idle && !self.channel.is_sending() && self.channel.is_open() && self.channel.park() {
+            self.phase = Phase::Over;
+        }
+    }
+
     fn skip_rest(&mut self, now: u64) {
         let Phase::Rest(rest) = &mut self.phase else { return };
         if !rest.discard(&mut Wait::default()) || self.channel.is_sending() {
             return;
         }
-        if rest.has_failed() || !self.channel.is_open() {
+        if rest.has_failed() || !self.channel.is_open() || self.channel.park() {
             self.phase = Phase::Over;
         } else {
             self.channel.shrink();

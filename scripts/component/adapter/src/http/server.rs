@@ -1,4 +1,7 @@
 //! Accepts connections, and calls the guest's handler for one request after the other.
+//!
+//! In a pool, connections wait in the node until an instance is idle. So if the handler traps, the only other
+//! clients that are lost with this instance are those in the middle of a slow transfer.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -18,7 +21,7 @@ use crate::channel::{Channel, SMALL_BYTES};
 use crate::handles::{self, Own, own};
 use crate::system::{self, Errno, NONBLOCK, SECOND};
 use crate::wait::{Events, Wait};
-use crate::{Global, joiner, memory};
+use crate::{Global, joiner, memory, pool};
 
 /// How long the handler may wait for its client to move [`SMALL_BYTES`], while other requests are ready.
 const STALL_MAX: u64 = 3 * SECOND;
@@ -33,6 +36,7 @@ static SERVER: Global<Option<Server>> = Global::new(None);
 #[derive(Default)]
 struct Server {
     listener: u32,
+    is_pooled: bool,
     paused_until: Option<u64>,
     connections: Vec<Connection>,
     ready: VecDeque<Box<Exchange>>,
@@ -47,6 +51,8 @@ struct Served {
     moved_bytes: u64,
     /// When the current wait began, if it holds up others.
     since: Option<u64>,
+    /// Whether the last wait has shown a connection for which the pool has no other instance.
+    has_rival: bool,
 }
 
 /// Takes over the container's listener, or ends the program if there is none.
@@ -55,7 +61,8 @@ pub fn listen() {
         system::log("the component handles HTTP requests, but its container has no listener");
         system::proc_exit(1)
     };
-    *SERVER.get() = Some(Server { listener, ..Server::default() });
+    let is_pooled = pool::join(listener, joiner::reset_pages() == 0);
+    *SERVER.get() = Some(Server { listener, is_pooled, ..Server::default() });
 }
 
 /// Whether a request is ready for the handler.
@@ -66,10 +73,14 @@ pub fn has_request() -> bool {
 /// Calls the guest's handler for the next request that is ready.
 pub fn serve_request() {
     let Some(exchange) = with_server(Server::take_request).flatten() else { return };
-    let connection = handle(*exchange);
+    let client = exchange.channel.fd;
+    pool::begin_request(client, exchange.request.head.method != "HEAD");
+    let mut connection = handle(*exchange);
+    pool::end_request(client);
     with_server(|server| {
         server.served = None;
-        server.connections.push(connection);
+        connection.park_if_idle();
+        server.keep(connection);
     });
     if memory::needs_reset() {
         handles::clear();
@@ -99,15 +110,16 @@ impl Server {
         let exchange = self.ready.pop_front()?;
         let channel = exchange.channel.clone();
         let moved_bytes = exchange.channel.moved_bytes.get();
-        self.served = Some(Served { channel, stalled: 0, moved_bytes, since: None });
+        self.served =
+            Some(Served { channel, stalled: 0, moved_bytes, since: None, has_rival: false });
         Some(exchange)
     }
 
     /// So far, `wait` has only what the guest waits for.
     fn subscribe(&mut self, wait: &mut Wait) {
-        if let Some(served) = &mut self.served
-            && !self.ready.is_empty()
-            && wait.includes(served.channel.fd)
+        let awaits_client = self.served.as_ref().is_some_and(|it| wait.includes(it.channel.fd));
+        if let Some(served) = self.served.as_mut().filter(|_| awaits_client)
+            && (served.has_rival || !self.ready.is_empty())
         {
             let moved_bytes = served.channel.moved_bytes.get();
             if moved_bytes >= served.moved_bytes + SMALL_BYTES as u64 {
@@ -122,7 +134,11 @@ impl Server {
         }
         match self.paused_until {
             Some(time) => wait.until(time),
-            None => wait.readable(self.listener),
+            None if self.may_accept() => wait.readable(self.listener),
+            None if awaits_client && self.served.as_ref().is_some_and(|it| !it.has_rival) => {
+                wait.readable(self.listener)
+            }
+            None => {}
         }
         self.connections.iter().for_each(|it| it.subscribe(wait));
     }
@@ -130,6 +146,7 @@ impl Server {
     fn handle_events(&mut self, events: &Events, now: u64) {
         if let Some(served) = &mut self.served {
             served.stalled += served.since.take().map_or(0, |since| now - since);
+            served.has_rival = self.is_pooled && events.of(self.listener).is_some();
         }
         self.connections.retain_mut(|connection| {
             if let Some(exchange) = connection.advance(events, now) {
@@ -138,18 +155,37 @@ impl Server {
             !connection.is_over()
         });
         self.paused_until.take_if(|time| *time <= now);
-        if events.of(self.listener).is_some() {
+        if self.may_accept() && events.of(self.listener).is_some() {
             self.accept(now);
         }
     }
 
+    fn may_accept(&self) -> bool {
+        !self.is_pooled || self.served.is_none()
+    }
+
+    /// In a pool, it stops at the first request that is ready.
     fn accept(&mut self, now: u64) {
         while self.paused_until.is_none() {
             match system::sock_accept(self.listener, NONBLOCK) {
-                Ok(fd) => self.connections.push(Connection::new(Channel::new(fd), now)),
+                Ok(fd) => {
+                    let mut connection = Connection::new(Channel::new(fd), now);
+                    if self.is_pooled
+                        && let Some(exchange) = connection.read(now)
+                    {
+                        return self.ready.push_back(exchange);
+                    }
+                    self.keep(connection);
+                }
                 Err(Errno::AGAIN) => return,
                 Err(_) => self.paused_until = Some(now + ACCEPT_PAUSE),
             }
+        }
+    }
+
+    fn keep(&mut self, connection: Connection) {
+        if !connection.is_over() {
+            self.connections.push(connection);
         }
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::backend::{Backend, Kind};
+use harness::traffic::Load;
 use harness::{Cluster, TIMEOUT, wait};
 use serde_json::{Value, json};
 
-use super::load::Load;
 use super::registry::{add_instance, register, wait_for_health, wait_on_all};
 use crate::suite::{NODES, World};
 

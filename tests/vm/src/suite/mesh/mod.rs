@@ -3,7 +3,6 @@
 pub mod applications;
 pub mod failures;
 pub mod identity;
-pub mod load;
 pub mod regions;
 mod registry;
 mod servers;

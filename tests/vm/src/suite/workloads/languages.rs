@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
+use harness::traffic::Load;
 
 use super::{expect_answer, wait_for_output, worker};
-use crate::suite::mesh::load::Load;
 use crate::suite::migration::nodes_of;
 use crate::suite::{SKIPPED, World, require, require_guests, tutorial};
 
@@ -15,11 +15,12 @@ const PAGE: &str = "docs/use/languages.md";
 const TOOLCHAINS: &str = "scripts/toolchains/run";
 const OUTPUT: &str = "target/examples";
 
-/// A `wasi:http` and a `wasi:cli` component, on default nodes.
+/// A `wasi:http` and a `wasi:cli` component, and a pool of instances, on default nodes.
 pub fn rust(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Rust", ["cargo", "version"], &[])?;
     keeps_count(&cluster, "rust")?;
-    echoes_and_calls(&cluster, "rust")
+    echoes_and_calls(&cluster, "rust")?;
+    super::pools::check(&cluster, &format!("{OUTPUT}/wasm32-wasip2/release/faults.wasm"))
 }
 
 /// A `net/http` server on nodes of 128 MiB, and hello world on default nodes.

@@ -6,6 +6,7 @@ pub mod isolation;
 pub mod jobs;
 pub mod languages;
 pub mod layout;
+mod pools;
 pub mod registry;
 pub mod spreading;
 pub mod updates;

@@ -1,10 +1,10 @@
 //! Where replicas go if nobody says so.
 
 use anyhow::{Result, ensure};
+use harness::traffic::Load;
 use harness::{Cluster, wait};
 
 use super::worker;
-use crate::suite::mesh::load::Load;
 use crate::suite::migration::{WITHIN, nodes_of};
 use crate::suite::{NODES, World, require_guests};
 

@@ -1,11 +1,11 @@
 //! Updates that fail, replicas that hang, and the commands that restart and scale a server.
 
 use anyhow::{Context, Result, ensure};
+use harness::traffic::Load;
 use harness::{Cluster, wait};
 use hostkit::clock;
 
 use super::{expect_answer, wait_for_output, worker};
-use crate::suite::mesh::load::Load;
 use crate::suite::migration::{WITHIN, nodes_of};
 use crate::suite::{World, require_guests};
 

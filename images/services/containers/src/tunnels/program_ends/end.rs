@@ -36,6 +36,8 @@ pub(super) struct ProgramEnd {
     pub(super) since: Instant,
     /// The span of a client's request in progress.
     pub(super) request: Option<Box<RequestSpan>>,
+    /// Whether the client has sent an HTTP request, and nothing has been sent to the client since.
+    pub(super) awaits_response: bool,
     /// The parent of a client's latest request.
     pub(super) parent: Option<trace::SpanId>,
     /// The label of a stream that the program has opened.
@@ -57,6 +59,7 @@ impl ProgramEnd {
             end,
             since,
             request: None,
+            awaits_response: false,
             parent: None,
             label: OutgoingLabel::default(),
             permit: None,

@@ -1,4 +1,4 @@
-//! Clients that keep sending requests through all nodes while something else happens.
+//! Clients that keep sending requests through the mesh of three nodes while something else happens.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,11 +6,12 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use harness::threads::{self, Stop};
-use harness::{Cluster, TIMEOUT, http, wait};
 
-use crate::suite::NODES;
+use crate::threads::{self, Stop};
+use crate::{Cluster, TIMEOUT, http, wait};
 
+/// The nodes of a default cluster.
+const NODES: [u16; 3] = [1, 2, 3];
 const CLIENTS_PER_NODE: usize = 2;
 /// The wait after a failure, so that quick failures do not take the processors from the machines.
 const PAUSE: Duration = Duration::from_millis(10);
