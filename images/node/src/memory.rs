@@ -42,7 +42,7 @@ const CONNECTIONS_PER_LARGE: usize = 100;
 /// So many further connections can have large buffers, whatever the number of connections is.
 const LARGE_MIN: usize = 28;
 /// The smallest machine gives up all but so many large buffers for its data.
-const LARGE_KEPT: usize = 8;
+const LARGE_KEPT: usize = 6;
 /// Tracing gets its minimum once more for this much additional memory.
 const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
 /// Tracing gets at most this multiple of its minimum, which bounds the time of a search.
