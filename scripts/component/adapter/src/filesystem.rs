@@ -11,7 +11,7 @@ use crate::handles::{Own, own};
 use crate::keys;
 use crate::memory::address;
 use crate::stream::{self, Failure, Sink, Source, StreamError};
-use crate::system::{self, APPEND, DIRECTORY, Errno, NONBLOCK, Result, SECOND, SOCKET, datetime};
+use crate::system::{self, DIRECTORY, Errno, NONBLOCK, Result, SECOND, SOCKET, datetime};
 use crate::wait::Wait;
 
 /// The number in preview 1 of each case of `error-code`.
@@ -162,11 +162,9 @@ impl Sink for FileStream {
         }
         let fd = self.file.fd();
         let appends = self.file.kind == REGULAR_FILE && self.offset.get().is_none();
-        let set_flags = |it| if appends { system::fd_fdstat_set_flags(fd, it) } else { Ok(()) };
         while !bytes.is_empty() {
-            set_flags(APPEND)?;
-            let written = system::write(fd, bytes, self.offset.get());
-            let count = set_flags(0).and(written)?;
+            let write = || system::write(fd, bytes, self.offset.get());
+            let count = if appends { system::appending(fd, write) } else { write() }?;
             self.advance(count);
             bytes = &bytes[count..];
         }

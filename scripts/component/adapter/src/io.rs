@@ -6,10 +6,12 @@ use alloc::{format, vec};
 
 use crate::abi::{Slice, exports, give_list};
 use crate::event_loop::block;
-use crate::stream::{Failure, Input, Output, Pollable, Stream, StreamError, bounded, pollable};
+use crate::stream::{
+    Failure, Input, Output, Pollable, Stream, StreamError, TRANSFER_MAX_BYTES, bounded, pollable,
+};
 use crate::system::Errno;
 use crate::wait::Wait;
-use crate::{channel, handles, joiner, keys};
+use crate::{channel, handles, joiner};
 
 impl<T: ?Sized> Stream<T> {
     /// A stream reports a failure once, and is closed from then on.
@@ -73,7 +75,10 @@ impl Output {
     }
 
     fn write_zeroes(&self, length: u64) -> Result<(), StreamError> {
-        assert!(length <= keys::WRITE_MAX_BYTES as u64, "the component writes more than it may");
+        let is_permitted = |room: usize| length <= room as u64;
+        let fits = is_permitted(TRANSFER_MAX_BYTES)
+            || self.inner.room(&mut Wait::default()).is_ok_and(is_permitted);
+        assert!(fits, "the component writes more than it may");
         self.write(&vec![0; length as usize])
     }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::Global;
 use crate::memory::address;
-use crate::system::{self, APPEND};
+use crate::system;
 
 /// The most that `blocking-write-and-flush` may take, and so the size of the pieces.
 const PIECE_BYTES: usize = 4_096;
@@ -34,12 +34,11 @@ impl Write {
         let pieces = self.pieces.iter().map(Vec::as_slice).chain([last]);
         let vectors: Vec<[u32; 2]> = pieces.map(|it| [address(it), it.len() as u32]).collect();
         let (at, count) = (address(vectors.as_ptr()), vectors.len() as u32);
-        if let Some(offset) = self.offset {
-            return system::fd_pwrite(self.fd, at, count, offset).map(drop);
-        }
-        system::fd_fdstat_set_flags(self.fd, APPEND)?;
-        let written = system::fd_write(self.fd, at, count);
-        system::fd_fdstat_set_flags(self.fd, 0).and(written).map(drop)
+        let written = match self.offset {
+            Some(offset) => system::fd_pwrite(self.fd, at, count, offset),
+            None => system::appending(self.fd, || system::fd_write(self.fd, at, count)),
+        };
+        written.map(drop)
     }
 }
 

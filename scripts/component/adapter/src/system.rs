@@ -35,7 +35,7 @@ pub const DIRECTORY: u8 = 3;
 pub const SOCKET: u8 = 6;
 
 /// Flags of descriptors.
-pub const APPEND: u32 = 1;
+const APPEND: u32 = 1;
 pub const NONBLOCK: u32 = 4;
 
 /// Declares functions. The type after an arrow is stored at the address in a further parameter.
@@ -151,6 +151,13 @@ pub fn write(fd: u32, bytes: &[u8], offset: Option<u64>) -> Result<usize> {
         Some(offset) => fd_pwrite(fd, address(&vector), 1, offset),
         None => fd_write(fd, address(&vector), 1),
     }
+}
+
+/// Makes one write go to the end of a file, whose other streams have their own offsets.
+pub fn appending(fd: u32, write: impl FnOnce() -> Result<usize>) -> Result<usize> {
+    fd_fdstat_set_flags(fd, APPEND)?;
+    let written = write();
+    fd_fdstat_set_flags(fd, 0).and(written)
 }
 
 pub fn fill_randomly(buffer: Slice) {
