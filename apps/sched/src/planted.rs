@@ -22,6 +22,7 @@ pub enum Bug {
     EveryReplicaKept,
     CodeNotCounted,
     ListenerIgnored,
+    StartUnannounced,
 }
 
 #[cfg(feature = "testing")]

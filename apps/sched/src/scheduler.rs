@@ -100,6 +100,12 @@ impl Scheduler {
         self.has_input = true;
     }
 
+    /// All members know the [latest extensions](crate::state::Command::latest_extension) from now on.
+    pub fn allow_latest_extensions(&mut self) {
+        self.agent.allows_latest = true;
+        self.has_input = true;
+    }
+
     /// See [`State::set_clock_offset_ms`].
     pub fn handle_clock_offset(&mut self, offset_ms: i64) {
         self.state.set_clock_offset_ms(offset_ms);

@@ -8,7 +8,7 @@ use crate::controller::admission::Numbers;
 use crate::controller::placement::Draft;
 use crate::explain::Shortage;
 use crate::spec::ImageReference;
-use crate::state::{Container, Failure, Former, Pending, Replica, State};
+use crate::state::{Container, Failure, Former, Pending, Replica, State, Timetable};
 use crate::{Name, ReplicaId};
 
 /// The scheduler of one node.
@@ -58,6 +58,8 @@ pub enum Condition {
     Updating,
     /// It is deleted, and its replicas drain.
     Deleting,
+    /// It has a schedule, and waits for its next time. Its latest run, if any, has succeeded.
+    Scheduled,
 }
 
 impl Condition {
@@ -68,6 +70,7 @@ impl Condition {
             Condition::Incomplete => "incomplete",
             Condition::Updating => "updating",
             Condition::Deleting => "deleting",
+            Condition::Scheduled => "scheduled",
         }
     }
 }
@@ -97,6 +100,8 @@ pub struct ContainerStatus {
     pub failure: Option<Failure>,
     /// See [`Container::failed_replica`].
     pub failed_replica: Option<Former>,
+    /// When it runs, if it has a schedule.
+    pub timetable: Option<Timetable>,
     /// Its replicas of all revisions.
     pub replicas: Vec<(ReplicaId, Replica)>,
 }
@@ -115,7 +120,7 @@ pub fn container(state: &State, name: &str) -> Option<ContainerStatus> {
 
 fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> ContainerStatus {
     let target = container.target();
-    let wanted = container.policy.replicas;
+    let wanted = container.wanted();
     let ready = container.ready();
     let unplaced = container.unplaced();
     let next =
@@ -127,6 +132,10 @@ fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> 
     let condition = match container.update {
         _ if container.is_deleted => Condition::Deleting,
         Some(_) => Condition::Updating,
+        None if container.timetable.is_some_and(|it| it.lost > 0) => Condition::Incomplete,
+        None if ready >= wanted && container.timetable.is_some() && !container.is_busy() => {
+            Condition::Scheduled
+        }
         None if ready >= wanted => Condition::Ready,
         None => Condition::Incomplete,
     };
@@ -143,6 +152,7 @@ fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> 
         shortage: next.as_ref().and_then(|next| Shortage::of(state, next, container)),
         failed_replica: container.failed_replica(),
         failure: container.failure,
+        timetable: container.timetable,
         replicas: container.replicas.iter().map(|(number, it)| (id(*number), **it)).collect(),
     }
 }

@@ -15,19 +15,12 @@ pub fn align(rows: &[impl AsRef<[String]>]) -> String {
 
 /// Formats a time as in ISO 8601, in UTC and with milliseconds.
 pub fn date(since_1970_ms: u64) -> String {
-    let days = since_1970_ms / 86_400_000;
-    let ms = since_1970_ms % 86_400_000;
-    let (year, month, day) = base::civil_date(days);
-    let hour = ms / 3_600_000;
-    let minute = ms / 60_000 % 60;
-    let second = ms / 1_000 % 60;
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % 1_000)
+    format!("{:#}", base::Timestamp { unix_ms: since_1970_ms })
 }
 
 /// Formats a time as in ISO 8601, in UTC and with whole seconds.
 pub fn date_of_seconds(since_1970_s: u64) -> String {
-    let text = date(since_1970_s.saturating_mul(1_000));
-    format!("{}Z", text.split('.').next().unwrap_or_default())
+    base::Timestamp::from_seconds(since_1970_s).to_string()
 }
 
 #[cfg(test)]

@@ -31,4 +31,4 @@ pub use id_map::IdMap;
 pub use litemap::LiteMap;
 pub use name::{Name, TextVisitor};
 pub use prng::Prng;
-pub use time::{Duration, Instant, civil_date};
+pub use time::{Duration, Instant, Timestamp, civil_date};

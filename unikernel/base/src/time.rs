@@ -178,6 +178,33 @@ impl fmt::Display for Duration {
     }
 }
 
+/// A date that is displayed as in RFC 3339, in UTC. `{:#}` adds the milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Timestamp {
+    /// Milliseconds since 1970.
+    pub unix_ms: u64,
+}
+
+impl Timestamp {
+    /// The date so many seconds after the start of 1970.
+    pub const fn from_seconds(unix_seconds: u64) -> Timestamp {
+        Timestamp { unix_ms: unix_seconds.saturating_mul(1_000) }
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.unix_ms / 1_000;
+        let (year, month, day) = civil_date(seconds / 86_400);
+        write!(f, "{year:04}-{month:02}-{day:02}T")?;
+        write!(f, "{:02}:{:02}:{:02}", seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60)?;
+        if f.alternate() {
+            write!(f, ".{:03}", self.unix_ms % 1_000)?;
+        }
+        f.write_str("Z")
+    }
+}
+
 /// The year, the month and the day that many days after 1970-01-01.
 pub fn civil_date(days: u64) -> (u64, u64, u64) {
     // Here years begin in March, so that leap days are at their end. The calendar repeats after 400 years.

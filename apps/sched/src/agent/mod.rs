@@ -38,6 +38,8 @@ pub(crate) struct Agent {
     /// The session that it has last tried to replace.
     replaced: LogIndex,
     extensions: Proposer,
+    /// Whether all members know the [latest extensions](Command::latest_extension).
+    pub(crate) allows_latest: bool,
     conclusions: Proposer,
     reports: Proposer,
     reported_at: Instant,
@@ -61,6 +63,7 @@ impl Agent {
             joins: Proposer::default(),
             replaced: LogIndex(0),
             extensions: Proposer::default(),
+            allows_latest: false,
             conclusions: Proposer::default(),
             reports: Proposer::default(),
             reported_at: Instant::ORIGIN,
@@ -138,11 +141,15 @@ impl Agent {
     }
 
     pub(crate) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
-        if !state.is_extended()
+        let (is_enabled, enabling) = match self.allows_latest {
+            true => (state.keeps_revisions(), &Command::KeepRevisions),
+            false => (state.is_extended(), &Command::Extend),
+        };
+        if !is_enabled
             && self.leader == Some(self.config.id)
             && self.extensions.is_ready(outbox, now)
         {
-            self.extensions.propose(&Command::Extend, now + JOIN_GAP, outbox);
+            self.extensions.propose(enabling, now + JOIN_GAP, outbox);
         }
         let known = state.nodes().get(&self.config.id);
         let is_own =

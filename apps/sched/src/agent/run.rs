@@ -94,6 +94,8 @@ pub(super) struct Run {
     has_run: bool,
     /// Whether it has had to give up its memory, and has not started since.
     is_displaced: bool,
+    /// Whether it waits for the log to say that it runs: see [`Run::guard_single_start`].
+    is_announcing: bool,
     restarts: u32,
     /// Since when the current program waits for connections.
     listening: Option<Instant>,
@@ -124,6 +126,7 @@ impl Run {
             stage: Stage::Waiting,
             has_run: false,
             is_displaced: false,
+            is_announcing: false,
             restarts: record.restarts,
             listening: None,
             // A request may have come before this node has seen the replica.
@@ -296,10 +299,25 @@ impl Run {
         if record.phase == Phase::Draining {
             return self.drain(&container.policy, outbox, now);
         }
-        self.start_if_due((has_lease || self.keeps_running()) && has_image, outbox, now);
+        let is_ready = (has_lease || self.keeps_running()) && has_image;
+        let may_start = self.guard_single_start(record, is_ready);
+        self.start_if_due(may_start, outbox, now);
         if has_lease {
             self.register(outbox);
         }
+    }
+
+    /// Returns whether a replica that is ready may start. One that starts only once waits until the log says
+    /// that it runs. If its node is lost, the log then tells for certain whether it can have started.
+    fn guard_single_start(&mut self, record: &Replica, is_ready: bool) -> bool {
+        if !self.revision.template.starts_once() || self.stage != Stage::Waiting {
+            return is_ready;
+        }
+        if self.has_run || self.epoch != self.origin {
+            self.stage = Stage::Ended(Some(Phase::Failed));
+        }
+        self.is_announcing |= is_ready;
+        is_ready && (record.phase != Phase::Starting || Bug::StartUnannounced.is_planted())
     }
 
     pub(super) fn start_if_due(&mut self, may_start: bool, outbox: &mut Outbox, now: Instant) {
@@ -454,6 +472,7 @@ impl Run {
         now: Instant,
     ) -> Option<News> {
         let phase = match self.stage {
+            Stage::Waiting | Stage::Starting if self.is_announcing => Some(Phase::Running),
             Stage::Waiting | Stage::Starting => Some(Phase::Starting),
             Stage::BackingOff { .. } => Some(Phase::BackingOff),
             Stage::Running { health, .. } => match self.healthy_at(health, record, container) {

@@ -70,7 +70,7 @@ fn waiting(state: &State) -> Vec<(ReplicaId, Rc<Revision>)> {
     let mut waiting = Vec::new();
     for (name, container) in state.containers() {
         if container.policy.strategy == SchedulingStrategy::BinPack
-            && container.current().count() < container.policy.replicas.into()
+            && container.current().count() < container.wanted().into()
             && container.reservations().next().is_none()
         {
             let numbers = (1..=u16::MAX).filter(|number| !container.replicas.contains_key(number));

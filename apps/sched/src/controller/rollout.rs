@@ -22,7 +22,19 @@ pub(super) fn survey(state: &State, name: &Name, container: &Container, slice: &
     if rollout.due() == 0 {
         rollout.conclude_update(None, slice);
     }
+    if is_time_to_launch(state, container, slice) {
+        slice.push(Step::Launch { container: name.clone() });
+    }
     rollout.due() > 0
+}
+
+/// A run that is due while the previous one goes on waits for the end of that.
+fn is_time_to_launch(state: &State, container: &Container, slice: &mut Slice) -> bool {
+    let Some(timetable) = container.timetable.filter(|_| container.policy.replicas > 0) else {
+        return false;
+    };
+    timetable.is_misplanned(state.unix_seconds_at(slice.clock_ms))
+        || !container.is_busy() && slice.has_passed(state.clock_ms_at(timetable.next_unix_seconds))
 }
 
 /// The replicas of a container that are not draining, without its reservations.
@@ -39,13 +51,15 @@ pub(crate) struct Rollout<'a> {
 
 impl<'a> Rollout<'a> {
     pub(crate) fn of(state: &State, name: &'a Name, container: &'a Container) -> Rollout<'a> {
-        let wanted = container.policy.replicas.into();
+        let wanted = container.wanted().into();
         let target = container.target().number;
         let mut keys = Vec::new();
         let mut is_draining = false;
         for (&number, replica) in &container.replicas {
             is_draining |= replica.phase == Phase::Draining;
-            if !matches!(replica.phase, Phase::Draining | Phase::Reserved) {
+            if !matches!(replica.phase, Phase::Draining | Phase::Reserved)
+                && !container.is_of_earlier_run(replica)
+            {
                 let is_cordoned = state.nodes().get(&replica.node).is_some_and(|it| it.is_cordoned);
                 let flaws = [
                     !replica.phase.is_ready(),

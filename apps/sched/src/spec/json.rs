@@ -24,8 +24,16 @@ struct Document {
     resources: Resources,
     #[serde(skip_serializing_if = "Option::is_none")]
     instances: Option<u16>,
-    restart: RestartPolicy,
-    ports: Vec<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<String>,
+    /// Its default depends on `schedule`.
+    #[serde(default, deserialize_with = "present")]
+    restart: Option<RestartPolicy>,
+    /// Its default depends on `schedule`.
+    #[serde(default, deserialize_with = "present")]
+    ports: Option<Vec<u16>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outside_hosts: Vec<String>,
     check: Option<HealthCheck>,
     without_majority: WithoutMajority,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,6 +84,13 @@ struct Placement {
     partition: Option<u16>,
     movable: bool,
     disruptions_max: Option<u16>,
+}
+
+/// A field that may be left out, but not be null.
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 fn defaults() -> Document {
@@ -134,8 +149,10 @@ impl Document {
             environment: to_map(template.environment),
             resources: Resources::new(&template.resources, template.cpu_limit_millis),
             instances: template.instances,
-            restart: template.restart,
-            ports: template.ports,
+            schedule: template.schedule,
+            restart: Some(template.restart),
+            ports: Some(template.ports),
+            outside_hosts: template.outside_hosts,
             check: template.check,
             without_majority: template.without_majority,
             user: template.user,
@@ -180,6 +197,12 @@ impl Document {
         let Placement { labels, gpu_models, groups, partition, .. } = self.placement;
         let (environment, labels) = (Vec::from_iter(environment), Vec::from_iter(labels));
         let constraints = Constraints { labels, gpu_models, groups, partition };
+        let usual = match self.schedule {
+            Some(_) => {
+                Template { restart: RestartPolicy::Never, ports: Vec::new(), ..Template::default() }
+            }
+            None => Template::default(),
+        };
         Template {
             arguments,
             environment,
@@ -187,12 +210,14 @@ impl Document {
             cpu_limit_millis: resources.cpu_limit_millis,
             instances: self.instances,
             constraints,
-            restart,
-            ports,
+            restart: restart.unwrap_or(usual.restart),
+            ports: ports.unwrap_or(usual.ports),
             check,
             without_majority: self.without_majority,
             user: self.user,
             secrets: self.secrets,
+            outside_hosts: self.outside_hosts,
+            schedule: self.schedule,
         }
     }
 }

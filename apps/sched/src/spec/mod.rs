@@ -3,11 +3,13 @@
 //! Fields that are left out have their default, and unknown fields are errors.
 
 mod document;
+mod hosts;
 mod image;
 mod json;
 mod placement;
 mod placement_json;
 mod repeats;
+mod schedule;
 mod validate;
 
 use alloc::string::String;
@@ -19,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use image::ImageReference;
 pub use json::parse_scale;
 pub use placement::{Constraints, Group, PlacementGroup, SchedulingStrategy, Settings};
+pub use schedule::Schedule;
 pub use validate::SpecError;
 
 use crate::ResourceRequirement;
@@ -71,6 +74,10 @@ pub struct Template {
     pub user: Option<String>,
     /// The secrets that it has as files.
     pub secrets: Vec<crate::Name>,
+    /// The hosts outside the cluster that it may reach: see [`Template::may_reach`].
+    pub outside_hosts: Vec<String>,
+    /// The text of a [`Schedule`]. With one, the replicas run at its times, and at no others.
+    pub schedule: Option<String>,
 }
 
 // Extensions are flags in the byte of the restart policy, so a template without them keeps its released form.
@@ -79,7 +86,12 @@ const HAS_RESTART_AFTER: u8 = 0x40;
 const HAS_IDENTITY: u8 = 0x20;
 const HAS_CPU_LIMIT: u8 = 0x10;
 const HAS_INSTANCES: u8 = 0x08;
-const FLAGS: u8 = KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT | HAS_INSTANCES;
+/// Another byte of flags follows the fields of these.
+const HAS_MORE: u8 = 0x04;
+const FLAGS: u8 =
+    KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT | HAS_INSTANCES | HAS_MORE;
+const HAS_OUTSIDE_HOSTS: u8 = 0x01;
+const HAS_SCHEDULE: u8 = 0x02;
 
 /// The value of [`Template::cpu_limit_millis`] that lets a replica use all idle processor time.
 pub const NO_CPU_LIMIT: u32 = 0;
@@ -100,8 +112,48 @@ impl Template {
 
     /// The name of a setting that it has and that release 0.3.0 does not know.
     pub(crate) fn latest_setting(&self) -> Option<&'static str> {
-        let instances = self.instances.map(|_| "instances");
-        instances.or(self.cpu_limit_millis.map(|_| "resources.cpu_limit_millis"))
+        let settings = [
+            (self.instances.is_some(), "instances"),
+            (!self.outside_hosts.is_empty(), "outside_hosts"),
+            (self.schedule.is_some(), "schedule"),
+            (self.cpu_limit_millis.is_some(), "resources.cpu_limit_millis"),
+        ];
+        settings.into_iter().find_map(|(is_set, name)| is_set.then_some(name))
+    }
+
+    /// Whether a replica may connect to this port of an outside host, whose name is in lower case.
+    pub fn may_reach(&self, host: &str, port: u16) -> bool {
+        let mut patterns = self.outside_hosts.iter().flat_map(|it| hosts::HostPattern::parse(it));
+        patterns.any(|pattern| pattern.matches(host, port))
+    }
+
+    /// Whether a replica that may have started must not start again, even if its node is lost.
+    pub(crate) fn starts_once(&self) -> bool {
+        self.schedule.is_some() && self.restart == RestartPolicy::Never
+    }
+
+    fn more_flags(&self) -> u8 {
+        u8::from(!self.outside_hosts.is_empty()) * HAS_OUTSIDE_HOSTS
+            + u8::from(self.schedule.is_some()) * HAS_SCHEDULE
+    }
+
+    fn write_more(&self, writer: &mut Writer<'_>) {
+        writer.u8(self.more_flags());
+        if !self.outside_hosts.is_empty() {
+            self.outside_hosts.write(writer);
+        }
+        if let Some(schedule) = &self.schedule {
+            schedule.write(writer);
+        }
+    }
+
+    fn read_more(&mut self, reader: &mut Reader<'_>) -> Decoded<()> {
+        let flags = reader.u8()?;
+        if flags & HAS_OUTSIDE_HOSTS != 0 {
+            self.outside_hosts = Codec::read(reader)?;
+        }
+        self.schedule = (flags & HAS_SCHEDULE != 0).then(|| Codec::read(reader)).transpose()?;
+        ensure(flags != 0 && flags == self.more_flags())
     }
 
     pub(crate) fn has_identity(&self) -> bool {
@@ -123,7 +175,8 @@ impl Codec for Template {
             + u8::from(self.restart_after().is_some()) * HAS_RESTART_AFTER
             + u8::from(self.has_identity()) * HAS_IDENTITY
             + u8::from(self.cpu_limit_millis.is_some()) * HAS_CPU_LIMIT
-            + u8::from(self.instances.is_some()) * HAS_INSTANCES;
+            + u8::from(self.instances.is_some()) * HAS_INSTANCES
+            + u8::from(self.more_flags() != 0) * HAS_MORE;
         self.ports.write(writer.u8(self.restart as u8 | flags));
         self.check.write(writer);
         if let Some(count) = self.restart_after() {
@@ -138,6 +191,9 @@ impl Codec for Template {
         }
         if let Some(count) = self.instances {
             count.write(writer);
+        }
+        if flags & HAS_MORE != 0 {
+            self.write_more(writer);
         }
     }
 
@@ -161,7 +217,7 @@ impl Codec for Template {
             0 => WithoutMajority::Stop,
             _ => WithoutMajority::KeepRunning,
         };
-        Ok(Template {
+        let mut template = Template {
             arguments,
             environment,
             resources,
@@ -174,7 +230,13 @@ impl Codec for Template {
             without_majority,
             user,
             secrets,
-        })
+            outside_hosts: Vec::new(),
+            schedule: None,
+        };
+        if flags & HAS_MORE != 0 {
+            template.read_more(reader)?;
+        }
+        Ok(template)
     }
 }
 
@@ -193,11 +255,14 @@ impl Default for Template {
             without_majority: WithoutMajority::Stop,
             user: None,
             secrets: Vec::new(),
+            outside_hosts: Vec::new(),
+            schedule: None,
         }
     }
 }
 
-/// When a program that has ended is started again. One whose node was lost always is.
+/// When a program that has ended is started again. One whose node was lost always is, except for a
+/// scheduled job with [`RestartPolicy::Never`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {

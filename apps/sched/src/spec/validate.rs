@@ -10,8 +10,10 @@ use base::limits::{
     SCHED_PORTS_MAX, SCHED_TEXT_MAX_BYTES, WASI_INSTANCES_MAX,
 };
 
+use super::hosts::HostPattern;
 use super::{
-    Constraints, Group, HealthCheck, PlacementGroup, Policy, Settings, Specification, Template,
+    Constraints, Group, HealthCheck, PlacementGroup, Policy, RestartPolicy, Schedule, Settings,
+    Specification, Template,
 };
 use crate::resources::GPU_MILLIS;
 use crate::{Name, ResourceRequirement};
@@ -20,6 +22,7 @@ use crate::{Name, ResourceRequirement};
 const MEMORY_MIN_BYTES: u64 = 64 * 1_024;
 /// With more, what a `GET` returns could be too long for a `PUT`.
 const LABELS_MAX_BYTES: usize = 1_024;
+const HOSTS_MAX_BYTES: usize = 1_024;
 const CHECK_MIN_MS: u32 = 10;
 const DEADLINE_MIN_MS: u32 = 100;
 
@@ -60,6 +63,7 @@ impl Specification {
 impl Template {
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
         self.validate_texts()?;
+        self.validate_hosts_and_schedule()?;
         self.resources.validate()?;
         reject(
             self.cpu_max_millis().is_some_and(|max| max < self.resources.cpu_millis),
@@ -76,6 +80,22 @@ impl Template {
         }
         reject(self.check.is_some() && self.ports.is_empty(), "check", "needs a port")?;
         self.check.as_ref().map_or(Ok(()), HealthCheck::validate)
+    }
+
+    fn validate_hosts_and_schedule(&self) -> Result<(), SpecError> {
+        entries("outside_hosts", self.outside_hosts.len(), SCHED_LIST_MAX)?;
+        for (index, host) in self.outside_hosts.iter().enumerate() {
+            let field = format!("outside_hosts[{index}]");
+            HostPattern::parse(host).map_err(|problem| SpecError::new(&field, problem))?;
+            reject(self.outside_hosts[..index].contains(host), &field, "appears twice")?;
+        }
+        let is_long = self.outside_hosts.iter().map(String::len).sum::<usize>() > HOSTS_MAX_BYTES;
+        reject(is_long, "outside_hosts", "must have at most 1024 characters together")?;
+        let Some(schedule) = &self.schedule else { return Ok(()) };
+        schedule.parse::<Schedule>().map_err(|problem| SpecError::new("schedule", problem))?;
+        let never_ends = self.restart == RestartPolicy::Always;
+        reject(never_ends, "restart", "must be never or on_failure for a job with a schedule")?;
+        reject(self.keeps_running(), "without_majority", "must be stop for a job with a schedule")
     }
 
     fn validate_texts(&self) -> Result<(), SpecError> {

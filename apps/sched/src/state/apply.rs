@@ -16,16 +16,21 @@ impl State {
         let command = Command::decode(command)
             .map_err(|_| Refusal::new(RefusalKind::Invalid, "", "the command is malformed"))?;
         Refusal::conflict_unless(index > self.index, "the state is ahead of the command")?;
-        let before = (self.index, self.clock_ms, self.is_extended);
+        let before = (self.index, self.clock_ms, self.is_extended, self.keeps_revisions);
+        let settings_bytes = self.usage.settings_bytes;
         self.is_extended = self.is_extended || command.extension().is_some();
+        self.keeps_revisions = self.keeps_revisions || command.latest_extension().is_some();
         self.index = index;
         self.clock_ms = clock_ms.max(self.clock_ms);
         let outcome = self.execute(command);
         if matches!(outcome, Err(_) | Ok(Effect::Unchanged)) {
-            (self.index, self.clock_ms, self.is_extended) = before;
+            (self.index, self.clock_ms, self.is_extended, self.keeps_revisions) = before;
         } else {
             self.admit_nominees();
             self.trim_vacancies();
+            if self.usage.settings_bytes > settings_bytes {
+                self.trim_revisions();
+            }
         }
         outcome
     }
@@ -47,6 +52,7 @@ impl State {
             }
             Command::Scale { name, replicas } => self.scale(name, replicas),
             Command::Restart { name, number } => self.restart(name, number),
+            Command::RollBack { name, revision } => self.return_to(name, revision),
             Command::DeleteContainer { name } => Ok(self.delete_container(&name)),
             Command::PutGroup { name, group } => self.put_group(name, group),
             Command::DeleteGroup { name } => self.delete_group(&name),
@@ -57,7 +63,10 @@ impl State {
                 self.join(node, boot, previous, profile)
             }
             Command::Rejoin { node, previous, kept } => self.rejoin(node, previous, &kept),
-            Command::Extend => Ok(Effect::Updated),
+            Command::Extend | Command::KeepRevisions => Ok(Effect::Updated),
+            Command::ReleaseImage { digest } => {
+                Ok(self.collect(&digest).map_or(Effect::Unchanged, |()| Effect::Deleted))
+            }
             Command::Conclude { node, session, endings } => {
                 Refusal::conflict_unless(self.has_session(node, session), "the session has ended")?;
                 endings.iter().for_each(|(epoch, ending)| _ = self.conclude(node, *epoch, *ending));
@@ -154,6 +163,9 @@ impl State {
             }
             Step::RollBack { container, cause } => {
                 self.planned(container, view, &|state| state.roll_back(container, *cause))
+            }
+            Step::Launch { container } => {
+                self.planned(container, view, &|state| state.launch(container))
             }
             Step::Copy { digest, node } => self.request_copy(digest, *node),
             Step::Abandon { name } => self.abandon_upload(name),

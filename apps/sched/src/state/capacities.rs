@@ -23,6 +23,8 @@ pub(crate) const MIGRATION_BYTES: usize = 13;
 pub(crate) const MOVE_BYTES: usize = SCHED_NAME_MAX_BYTES + 45;
 /// Without the characters of its name, its revisions and its replicas.
 pub(crate) const CONTAINER_BYTES: usize = 103;
+pub(crate) const TIMETABLE_BYTES: usize = 20;
+const REVISIONS_HEADER_BYTES: usize = 4;
 // What extensions add to those. A vacancy takes the place of a replica, and is larger.
 const IMAGE_EXTENSION_BYTES: usize = 4;
 const CONTAINER_EXTENSION_BYTES: usize = 25;
@@ -72,6 +74,7 @@ impl Capacities {
             + SCHED_HISTORY_MAX * MOVE_BYTES
             + self.settings_bytes
             + self.extension_bytes_max()
+            + REVISIONS_HEADER_BYTES
     }
 
     pub(crate) const fn extension_bytes_max(&self) -> usize {

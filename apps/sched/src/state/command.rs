@@ -33,6 +33,8 @@ pub enum Command {
     /// Restarts the replica with this number where it is, or else all in a rolling update. Replicas that
     /// have ended for good run again.
     Restart { name: Name, number: Option<u16> },
+    /// Updates a container to what it ran in the revision with this number.
+    RollBack { name: Name, revision: u32 },
     /// Drains all replicas of a container, and then forgets it.
     DeleteContainer { name: Name },
     /// Creates or changes a group. Replicas that have a node keep it, until the controller moves them.
@@ -52,6 +54,10 @@ pub enum Command {
     Rejoin { node: NodeKey, previous: LogIndex, kept: Vec<Epoch> },
     /// Does nothing but enable [extensions](Command::extension).
     Extend,
+    /// Does nothing but enable the [latest extensions](Command::latest_extension).
+    KeepRevisions,
+    /// Removes an image that only previous revisions use, because an upload needs its room.
+    ReleaseImage { digest: Digest },
     /// What a node runs and which images it holds, compared with the state at index `view`.
     Report {
         node: NodeKey,
@@ -95,6 +101,9 @@ choice!(Command {
     18 => Scale { name, replicas },
     19 => Restart { name, number },
     20 => Rejoin { node, previous, kept },
+    21 => KeepRevisions,
+    22 => RollBack { name, revision },
+    23 => ReleaseImage { digest },
 });
 
 /// A decision of the controller.
@@ -118,11 +127,13 @@ pub enum Step {
     Promote { container: Name },
     /// Ends an update whose deadline has passed, or whose replicas keep failing.
     RollBack { container: Name, cause: Cause },
+    /// Begins a run of a job whose time has come.
+    Launch { container: Name },
     /// Tells a node to fetch an image.
     Copy { digest: Digest, node: NodeKey },
     /// Gives up the upload to this name, whose deadline has passed.
     Abandon { name: Name },
-    /// Removes an image that nothing uses.
+    /// Removes an image that has no name, and that no container runs.
     Collect { digest: Digest },
     /// Removes a node that has no lease and has left the cluster.
     Forget { node: NodeKey },
@@ -141,6 +152,7 @@ choice!(Step {
     9 => Reserve { replica, spot },
     10 => Move { replica, to, reason },
     11 => Evict { replica, reason },
+    12 => Launch { container },
 });
 
 /// What an owner says about a replica.

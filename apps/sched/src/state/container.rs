@@ -9,8 +9,8 @@ use base::LogIndex;
 use base::codec::{choice, record};
 use crypto::Digest;
 
-use super::capacities::CONTAINER_BYTES;
-use super::{Exit, Failure, Former, Migration, Vacancy};
+use super::capacities::{CONTAINER_BYTES, TIMETABLE_BYTES};
+use super::{Exit, Failure, Former, Migration, Timetable, Vacancy};
 use crate::encoding::encoded_bytes;
 use crate::spec::{ImageReference, Policy, Specification, Template};
 use crate::{Epoch, GpuSet, Name, NodeKey};
@@ -41,11 +41,13 @@ pub struct Container {
     /// The first revision that has waited for connections, or 0.
     pub(super) listens_since: u32,
     pub(crate) vacancies: Vec<Vacancy>,
+    /// Invariant: set exactly if it is not deleted and has a schedule. Such a container has no update.
+    pub timetable: Option<Timetable>,
 }
 
 record!(Container {
     policy, stable, update, failure, is_deleted, replicas, revisions, last_revision, changed;
-    previous, listens_since, vacancies
+    previous, listens_since, vacancies, timetable
 });
 
 /// What the replicas of a container run. It never changes.
@@ -331,7 +333,7 @@ impl Container {
 
     /// How many of the wanted replicas of the target revision have no node.
     pub fn unplaced(&self) -> u16 {
-        self.policy.replicas.saturating_sub(self.current().count() as u16)
+        self.wanted().saturating_sub(self.current().count() as u16)
     }
 
     /// How many replicas of the target revision are ready.
@@ -354,6 +356,10 @@ impl Container {
     /// Its share of [`super::Capacities::settings_bytes`].
     pub(super) fn settings_bytes(&self, name: &Name) -> usize {
         let revisions: usize = self.revisions.iter().map(encoded_bytes).sum();
-        CONTAINER_BYTES + name.as_str().len() + revisions
+        let has_schedule = self.revisions.iter().any(|it| it.template.schedule.is_some());
+        CONTAINER_BYTES
+            + name.as_str().len()
+            + revisions
+            + usize::from(has_schedule) * TIMETABLE_BYTES
     }
 }

@@ -59,6 +59,7 @@ impl State {
             previous: None,
             listens_since: 0,
             vacancies: Vec::new(),
+            timetable: None,
         });
         container.policy = policy;
         let number = container.last_revision.checked_add(1).ok_or_else(|| {
@@ -66,6 +67,7 @@ impl State {
         })?;
         let revision = Revision { number, digest, image_bytes, code_bytes, image_name, template };
         let effect = container.aim_at(revision, is_restart, self.clock_ms);
+        container.follow_schedule(before, self.unix_seconds());
         if before == Some(&container) {
             return Ok(Effect::Unchanged);
         }
@@ -78,8 +80,12 @@ impl State {
         container.drop_unused_revisions();
         container.drop_stale_records();
         self.check_room_for(&name, &container)?;
-        self.take_container(&name);
-        self.store_container(name, container);
+        let replaced =
+            self.take_container(&name).filter(|it| !it.is_deleted && it.stable != container.stable);
+        self.store_container(name.clone(), container);
+        if let Some(revision) = replaced.as_ref().and_then(|it| it.revision(it.stable)) {
+            self.remember_revision(&name, revision);
+        }
         Ok(effect)
     }
 
@@ -105,7 +111,9 @@ impl State {
         container.policy.reserved = 0;
         container.is_deleted = true;
         container.update = None;
+        container.timetable = None;
         container.changed = self.index;
+        self.previous_revisions.retain(|it| it.container != *name);
         container.drop_stale_records();
         let numbers: Vec<u16> = container.replicas.keys().copied().collect();
         for number in numbers {
@@ -140,9 +148,11 @@ impl State {
     pub(super) fn promote(&mut self, name: &Name) -> Option<()> {
         let container = self.containers.get_mut(name)?;
         (container.ready() >= container.policy.replicas).then_some(())?;
+        let replaced = container.revision(container.stable)?.clone();
         container.stable = container.update.take()?.revision;
         container.drop_stale_records();
         self.release_unused(name);
+        self.remember_revision(name, &replaced);
         Some(())
     }
 
@@ -214,11 +224,18 @@ impl Container {
         let revision = wanted.number;
         self.last_revision = revision;
         self.failure = None;
+        let involves_schedule = wanted.template.schedule.is_some() || self.timetable.is_some();
         self.revisions.push(Rc::new(wanted));
         if self.is_deleted {
             self.is_deleted = false;
             self.stable = revision;
             return Effect::Created;
+        }
+        // An update would run the job to try it, at a time that is not in its schedule.
+        if involves_schedule {
+            self.update = None;
+            self.stable = revision;
+            return Effect::Updated;
         }
         self.update = Some(Update { revision, ready_max: 0, progress_ms: clock_ms });
         Effect::Updating { revision }

@@ -1,7 +1,8 @@
 //! What was added to the format after release 0.2.0.
 //!
 //! Until a command with an extension is accepted, the state behaves and is saved exactly as in that release.
-//! A node proposes such a command only when all members support it.
+//! A node proposes such a command only when all members support it. The same holds for the latest extensions
+//! and release 0.3.0.
 
 use alloc::rc::Rc;
 
@@ -14,6 +15,8 @@ use crate::SchedulingStrategy;
 pub(crate) const SMALL_IMAGE_MAX_BYTES: u32 = 16 << 20;
 /// The first byte of a snapshot in which the extensions follow the released part.
 pub(super) const EXTENDED_FORMAT: u8 = 3;
+/// The first byte of a snapshot in which the latest extensions follow those.
+pub(super) const LATEST_FORMAT: u8 = 4;
 
 impl Command {
     /// What it uses that release 0.2.0 does not know, in words.
@@ -27,10 +30,10 @@ impl Command {
             _ => false,
         };
         match self {
+            _ if self.latest_extension().is_some() => self.latest_extension(),
             Command::PutImage { size_bytes: ..=SMALL_IMAGE_MAX_BYTES, .. } => None,
             Command::PutImage { .. } | Command::PutLargeImage { .. } => Some("large images"),
             Command::PutContainer { specification: it, .. } => match it.policy.strategy {
-                _ if it.template.latest_setting().is_some() => self.latest_extension(),
                 _ if it.template.has_identity() => self.identity_extension(),
                 _ if it.template.keeps_running() => Some("without_majority"),
                 _ if it.template.restart_after().is_some() => Some("check.restart_after"),
@@ -50,8 +53,13 @@ impl Command {
 
     /// What the command uses that release 0.3.0 does not know, in words.
     pub fn latest_extension(&self) -> Option<&'static str> {
-        let Command::PutContainer { specification, .. } = self else { return None };
-        specification.template.latest_setting()
+        match self {
+            Command::PutContainer { specification, .. } => specification.template.latest_setting(),
+            Command::RollBack { .. } | Command::KeepRevisions | Command::ReleaseImage { .. } => {
+                Some("rollback")
+            }
+            _ => None,
+        }
     }
 
     /// What the command uses that needs the version of the cluster that has users, in words.
@@ -81,6 +89,29 @@ impl State {
     /// Whether a command with an [extension](Command::extension) has been accepted.
     pub fn is_extended(&self) -> bool {
         self.is_extended
+    }
+
+    /// Whether a command with one of the [latest extensions](Command::latest_extension) has been accepted.
+    pub fn keeps_revisions(&self) -> bool {
+        self.keeps_revisions
+    }
+
+    /// Appends the timetables, and the previous revisions. Both count as settings.
+    pub(super) fn write_latest_extensions(&self, writer: &mut Writer<'_>) {
+        self.containers.values().filter_map(|it| it.timetable).for_each(|it| it.write(writer));
+        self.previous_revisions.write(writer);
+    }
+
+    pub(super) fn read_latest_extensions(&mut self, reader: &mut Reader<'_>) -> Decoded<()> {
+        self.keeps_revisions = true;
+        for container in self.containers.values_mut().filter(|it| !it.is_deleted) {
+            if container.revision(container.stable).ok_or(DecodeError)?.template.schedule.is_some()
+            {
+                container.timetable = Some(Codec::read(reader)?);
+            }
+        }
+        self.previous_revisions = Codec::read(reader)?;
+        Ok(())
     }
 
     /// Appends the further fields of all records, in the order of those.

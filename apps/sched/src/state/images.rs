@@ -124,6 +124,12 @@ impl State {
     }
 
     pub(crate) fn is_garbage(&self, digest: &Digest) -> bool {
+        self.is_unused(digest)
+            && self.previous_revisions.iter().all(|it| it.revision.digest != *digest)
+    }
+
+    /// Whether an image is in the catalogue, but has no name, and no container runs it.
+    pub(crate) fn is_unused(&self, digest: &Digest) -> bool {
         let has_users = |image: &Image| image.users > 0 && !Bug::UsedImageCollected.is_planted();
         self.images.get(digest).is_some_and(|image| !has_users(image))
             && !self.image_names.values().flat_map(ImageName::digests).any(|named| named == *digest)
@@ -154,13 +160,18 @@ impl State {
         let is_same_size = known.is_none_or(|image| image.size_bytes == size_bytes);
         Refusal::conflict_unless(is_same_size, "the image with this digest has another size")?;
         let max = self.capacities.images;
-        check_room(self.images.len() + usize::from(known.is_none()), max, "images")?;
+        let count = self.images.len() + usize::from(known.is_none());
+        let displaced = if count > max { self.spare_images().next() } else { None };
+        check_room(count - usize::from(displaced.is_some()), max, "images")?;
         check_room(self.image_names.len() + usize::from(before.is_none()), max, "names of images")?;
         let accepted = ImageName { current: Some(digest), upload: None };
         // Another version may translate it to another size, but replicas keep what they were placed with.
         let code_bytes = known.filter(|it| it.users > 0).map_or(code_bytes, |it| it.code_bytes);
         if before == Some(accepted) && known.is_some_and(|it| it.code_bytes == code_bytes) {
             return Ok(Effect::Unchanged);
+        }
+        if let Some(displaced) = displaced {
+            self.collect(&displaced);
         }
         let since = self.index;
         let holders = LiteMap::new();
@@ -235,7 +246,7 @@ impl State {
     }
 
     pub(super) fn collect(&mut self, digest: &Digest) -> Option<()> {
-        self.is_garbage(digest).then_some(())?;
+        self.is_unused(digest).then_some(())?;
         let mut image = self.images.remove(digest)?;
         while let Some((&node, _)) = image.holders.last() {
             image.set_holding(digest, node, None, &mut self.room);

@@ -19,7 +19,9 @@ mod outcome;
 mod reasons;
 mod replicas;
 mod restarts;
+mod revisions;
 mod snapshot;
+mod timetable;
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
@@ -41,6 +43,8 @@ pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_
 pub use reasons::{Cause, Exit, Failure, Pending};
 pub use restarts::Former;
 pub(crate) use restarts::Vacancy;
+pub use revisions::PreviousRevision;
+pub use timetable::Timetable;
 
 use crate::capacity::Capacity;
 use crate::packing::Demand;
@@ -57,6 +61,8 @@ pub struct State {
     /// It is told, and not saved.
     clock_offset_ms: i64,
     is_extended: bool,
+    /// Whether a command that release 0.3.0 does not know has been accepted.
+    keeps_revisions: bool,
     last_epoch: Epoch,
     term: Option<ControllerTerm>,
     nodes: LiteMap<NodeKey, Node>,
@@ -65,6 +71,8 @@ pub struct State {
     containers: BTreeMap<Name, Container>,
     settings: Settings,
     history: Vec<Move>,
+    /// Of all containers, the oldest first.
+    previous_revisions: Vec<PreviousRevision>,
     /// It has the groups. All else in it follows from the other fields, or is told and not saved.
     room: Capacity,
     /// All replicas, by their first epochs.
@@ -84,6 +92,7 @@ impl State {
             clock_ms: 0,
             clock_offset_ms: 0,
             is_extended: false,
+            keeps_revisions: false,
             last_epoch: Epoch(0),
             term: None,
             nodes: LiteMap::new(),
@@ -92,6 +101,7 @@ impl State {
             containers: BTreeMap::new(),
             settings: Settings::default(),
             history: Vec::new(),
+            previous_revisions: Vec::new(),
             room: Capacity::default(),
             origins: BTreeMap::new(),
             members: LiteMap::new(),
@@ -121,10 +131,20 @@ impl State {
         self.clock_offset_ms = offset_ms;
     }
 
-    fn unix_seconds(&self) -> u32 {
-        (self.clock_ms.saturating_add_signed(self.clock_offset_ms) / 1_000)
+    /// The date of the last command that was accepted, in seconds since 1970.
+    pub fn unix_seconds(&self) -> u32 {
+        self.unix_seconds_at(self.clock_ms)
+    }
+
+    pub(crate) fn unix_seconds_at(&self, clock_ms: u64) -> u32 {
+        (clock_ms.saturating_add_signed(self.clock_offset_ms) / 1_000)
             .try_into()
             .unwrap_or(u32::MAX)
+    }
+
+    /// What the cluster's clock shows at this date.
+    pub(crate) fn clock_ms_at(&self, unix_seconds: u32) -> u64 {
+        (u64::from(unix_seconds) * 1_000).saturating_sub_signed(self.clock_offset_ms)
     }
 
     /// Whose controller is obeyed.

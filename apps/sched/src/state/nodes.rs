@@ -122,6 +122,10 @@ impl State {
             self.end_session(key);
             self.forget(key);
         }
+        // Backups leave these images out.
+        while let Some(digest) = { self.spare_images().next() } {
+            self.collect(&digest);
+        }
         self.term = None;
         self.history.clear();
         for container in self.containers.values_mut() {

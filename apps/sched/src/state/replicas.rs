@@ -14,7 +14,7 @@ impl State {
         let container = self.containers.get(&id.container)?;
         let is_wanted = match phase {
             Phase::Reserved => container.reservations().count() < container.policy.reserved.into(),
-            _ => container.current().count() < container.policy.replicas.into(),
+            _ => container.current().count() < container.wanted().into(),
         };
         let is_free = id.number > 0 && !container.replicas.contains_key(&id.number);
         (is_wanted && is_free && self.replicas_left() > 0).then_some(())?;

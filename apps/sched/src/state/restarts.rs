@@ -80,6 +80,9 @@ impl Container {
 impl State {
     pub(super) fn restart(&mut self, name: Name, number: Option<u16>) -> Outcome {
         let container = self.existing(&name)?;
+        if container.timetable.is_some() {
+            return self.launch_now(&name, number);
+        }
         if let Some(number) = number {
             return self.restart_replica(&ReplicaId { container: name, number });
         }
@@ -126,6 +129,11 @@ impl State {
 
     /// A replica no longer counts for its container, and has had this record.
     pub(super) fn vacate(&mut self, id: &ReplicaId, replica: Replica, exit: Exit) {
+        if replica.phase.is_active()
+            && self.containers.get_mut(&id.container).is_some_and(|it| it.gives_up(&replica))
+        {
+            return;
+        }
         if replica.phase.is_active() || replica.phase.is_final() {
             let replica = Replica { migration: None, ..replica };
             let unix_seconds = self.unix_seconds();

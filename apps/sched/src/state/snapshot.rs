@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::codec::{Codec, DecodeError, Decoded, Reader, Writer, ensure};
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
-use super::extensions::EXTENDED_FORMAT;
+use super::extensions::{EXTENDED_FORMAT, LATEST_FORMAT};
 use super::groups::group_bytes;
 use super::images::is_valid_size;
 use super::{Capacities, Container, Exit, Phase, Replica, State, Vacancy};
@@ -60,14 +60,23 @@ impl State {
             bytes[0] = EXTENDED_FORMAT;
             self.write_extensions(&mut Writer::new(&mut bytes));
         }
+        if self.keeps_revisions {
+            bytes[0] = LATEST_FORMAT;
+            self.write_latest_extensions(&mut Writer::new(&mut bytes));
+        }
         bytes
     }
 
     fn decode(bytes: &[u8]) -> Decoded<State> {
-        let [EXTENDED_FORMAT, rest @ ..] = bytes else { return encoding::decode(bytes) };
+        let [format @ (EXTENDED_FORMAT | LATEST_FORMAT), rest @ ..] = bytes else {
+            return encoding::decode(bytes);
+        };
         let mut reader = Reader::new(rest);
         let mut state = State::read(&mut reader)?;
         state.read_extensions(&mut reader)?;
+        if *format == LATEST_FORMAT {
+            state.read_latest_extensions(&mut reader)?;
+        }
         reader.finish().map(|()| state)
     }
 
@@ -97,6 +106,7 @@ impl State {
             state.check_nodes_and_images()?;
             state.check_rules()?;
             state.rebuild()?;
+            state.check_revisions()?;
         }
         state.set_store_bytes(self.room.store_bytes);
         state.set_clock_offset_ms(self.clock_offset_ms);
@@ -200,6 +210,9 @@ impl State {
         ensure(container.update.is_none_or(|update| update.revision > container.stable))?;
         ensure(container.replicas.values().all(|replica| is_kept(replica.revision)))?;
         ensure(container.policy.validate().is_ok() && container.changed <= self.index)?;
+        let has_schedule = container.target().template.schedule.is_some() && !container.is_deleted;
+        ensure(container.timetable.is_some() == has_schedule)?;
+        ensure(!has_schedule || container.update.is_none())?;
         ensure(container.vacancies.len() <= container.unplaced().into())?;
         for Vacancy { number, replica, .. } in &container.vacancies {
             ensure(*number > 0 && replica.revision == container.target_number())?;

@@ -193,8 +193,12 @@ fn damaged_commands_and_snapshots_are_refused_or_leave_a_sound_state() {
     let state = updating().state;
     let specification = Specification::parse(COMPLETE.as_bytes()).unwrap();
     let command = Command::PutContainer { name: name("web"), specification }.encode();
+    let mut latest = updating();
+    let job = br#"{"image": "one", "schedule": "@daily", "outside_hosts": ["example.com"]}"#;
+    latest.put("web", Specification::parse(job).unwrap()).unwrap();
     type Use = fn(&mut State, &[u8]) -> bool;
-    let uses: [(Vec<u8>, Use); 2] = [
+    let uses: [(Vec<u8>, Use); 3] = [
+        (latest.state.save(), |state, bytes| state.restore(bytes).is_ok()),
         (command, |state, bytes| state.apply(bytes, LogIndex(99), 0).is_ok()),
         (state.save(), |state, bytes| state.restore(bytes).is_ok()),
     ];

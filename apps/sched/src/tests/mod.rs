@@ -11,6 +11,8 @@ mod draining;
 mod leases;
 mod limits;
 mod planning;
+mod revisions;
+mod schedules;
 mod specifications;
 mod spreading;
 

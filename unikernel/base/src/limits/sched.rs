@@ -38,6 +38,10 @@ pub const SCHED_MIGRATIONS_MAX: usize = 32;
 
 /// So many migrations and evictions are remembered.
 pub const SCHED_HISTORY_MAX: usize = 32;
+/// So many previous revisions of one container are remembered.
+pub const SCHED_REVISIONS_MAX: usize = 5;
+/// So many previous revisions of all containers together are remembered.
+pub const SCHED_ALL_REVISIONS_MAX: usize = 256;
 
 /// An image takes a multiple of this on a disk.
 pub const SCHED_IMAGE_BLOCK_BYTES: u64 = 16 * 1_024;

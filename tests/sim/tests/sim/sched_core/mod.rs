@@ -11,6 +11,7 @@ mod operator;
 mod programs;
 mod rules;
 mod scenarios;
+mod schedules;
 mod world;
 
 use sched::testing::{Bug, PLANTED};

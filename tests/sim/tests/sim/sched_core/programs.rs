@@ -111,6 +111,7 @@ impl World {
 
     pub(super) fn start(&mut self, index: usize, epoch: Epoch) {
         let now = self.now;
+        self.check_job_start(index, epoch);
         let later = self.prng.between(2_000, 20_000);
         let healthy = (self.prng.between(2, 200), Event::Healthy);
         let started = (1, Event::Started);

@@ -79,6 +79,8 @@ pub(super) struct World {
     pub(super) is_hostile: bool,
     /// The number of messages that clients have had answered by each start of a program, wherever it was.
     pub(super) answers: BTreeMap<u64, u64>,
+    /// How often the program of each run of a schedule has started, by the number of the run.
+    pub(super) job_starts: BTreeMap<u32, u16>,
     /// Since when each replica that should run does not, by its first epoch.
     pub(super) stalls: BTreeMap<Epoch, u64>,
     /// The most that CPU was ever oversubscribed. A machine may not know yet that this has ended.
@@ -106,6 +108,7 @@ impl World {
             floors: BTreeMap::new(),
             is_hostile: false,
             answers: BTreeMap::new(),
+            job_starts: BTreeMap::new(),
             stalls: BTreeMap::new(),
             cpu_percent_max: 100,
             has_old_member: false,
