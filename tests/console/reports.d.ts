@@ -9,6 +9,17 @@ type Gathered = { missing_nodes: number[]; truncated: boolean };
 type Attributes = { attributes: Record<string, unknown> };
 type Side = Numbers<"requests" | "errors" | "p99_us">;
 
+type ContainerSettings = { schedule?: string; outside_hosts?: string[]; resources: Numbers<"memory_bytes"> };
+type Usage = MaybeNumbers<"cpu_us" | "memory_bytes" | "instances">;
+type LogLine = Texts<"text" | "replica" | "key"> & MaybeTexts<"time" | "trace_id">;
+type Revision = Texts<"state" | "image"> & {
+  revision: number;
+  replaced_at: string | null;
+  image_kept: boolean;
+};
+type Rule = { name?: string; matches?: unknown[]; backends?: { service?: string }[] };
+type MeshConfig = { routes?: Record<string, { rules?: Rule[] }> };
+
 type Migration = Texts<"replica" | "reason"> &
   MaybeNumbers<"from" | "to"> &
   Partial<Texts<"result"> & MaybeNumbers<"rounds" | "sent_bytes" | "duration_us" | "pause_us">>;
@@ -112,7 +123,7 @@ interface Reports {
   "/v1/containers": {
     containers: (Texts<"name" | "image" | "condition"> &
       Numbers<"revision" | "ready" | "wanted"> &
-      MaybeTexts<"problem" | "advice">)[];
+      MaybeTexts<"problem" | "advice" | "next_run_at">)[];
     replicas: (Texts<"replica" | "phase"> &
       Numbers<"node" | "revision" | "restarts"> &
       MaybeTexts<"last_exit" | "last_exit_at"> &
@@ -121,7 +132,9 @@ interface Reports {
   "/v1/schedule/migrations": { in_progress: Migration[]; ended: Migration[] };
   "/v1/traces": Gathered & {
     traces: (Texts<"trace_id" | "operation" | "service"> &
-      Numbers<"duration_ns" | "age_ms"> & { node: number | null; error: boolean })[];
+      Numbers<"duration_ns" | "age_ms"> &
+      MaybeTexts<"method" | "path"> &
+      MaybeNumbers<"node" | "status"> & { error: boolean })[];
   };
   "/v1/tracing/latency": Gathered & {
     operations: (Numbers<"n" | "errors" | "p50_ns" | "p90_ns" | "p99_ns" | "p999_ns"> & {

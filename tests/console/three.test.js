@@ -1,7 +1,8 @@
 // A user's session with a new cluster of three nodes. The tests build on each other.
 
 import assert from "node:assert/strict";
-import { execSync } from "node:child_process";
+import { execFileSync, execSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { after, afterEach, test } from "node:test";
 import {
   button,
@@ -168,6 +169,64 @@ test("a container is migrated", async () => {
 test("a replica is restarted, and shows why", async () => {
   await button(page, "Restart hello/2").click();
   await shows(row(page, "Replicas", "hello/2"), /healthy.*was restarted on request\s+\d/s);
+});
+
+test("a container's page has its use, output, routes and revisions, and changes it", async () => {
+  const deploy = (version) =>
+    coterie("run", "target/guests/worker.wasm", "--name", "web", "--env", `VERSION=${version}`);
+  await deploy(1);
+  await deploy(2);
+  const rules = [{ name: "pages", backends: [{ service: "web" }] }];
+  await cluster.put(1, "/v1/mesh/routes/shop.example.com", JSON.stringify({ rules }));
+  const ask = (path) => {
+    const url = `http://127.0.0.1:${Number(new URL(cluster.urlOf(1)).port) + 1000}${path}`;
+    const parent = `traceparent: 00-${randomBytes(16).toString("hex")}-00f067aa0ba902b7-01`;
+    return execFileSync("curl", ["-sf", "--noproxy", "*", "-H", "Host: web", "-H", parent, url]).toString();
+  };
+  ask("/say/<b>hello");
+  await page.getByRole("link", { name: "web", exact: true }).click();
+  await shows(row(page, "Replicas", "healthy"), /\d\.\d %\s+[\d.]+ KiB/);
+  await shows(page.getByRole("log"), "WARN <b>hello");
+  await shows(table(page, "Routes"), /shop.example.com\s+pages/);
+  await look(page, "container");
+  await page.getByRole("log").getByRole("link", { name: "trace" }).click();
+  await shows(main, "container web");
+  await visit(page, "traces");
+  await field("Service").fill("web");
+  await button(page, "Filter").click();
+  await shows(table(page, "Traces"), /GET \/say\/<b>hello\s+200/);
+  await until("no other service is listed", async () => (await row(page, "Traces", "/v1/").count()) === 0);
+
+  await visit(page, "containers");
+  await page.getByRole("link", { name: "web", exact: true }).click();
+  await button(page, "Roll back to revision 1").click();
+  await shows(row(page, "Revisions", "current"), /^\s*3/);
+  await until("the first version answers", () => ask("/") === "1");
+  await page.getByRole("spinbutton", { name: "Replicas" }).fill("2");
+  await button(page, "Scale").click();
+  await shows(main, "2 of 2");
+  await button(page, "Restart web").click();
+  await shows(row(page, "Revisions", "current"), /^\s*4/);
+  await cluster.call(1, "/v1/mesh/routes/shop.example.com", { method: "DELETE" });
+});
+
+test("the overview warns of a container that keeps restarting", async () => {
+  await visit(page, "overview");
+  await cluster.put(1, "/v1/containers/broken", '{"image":"web","arguments":["fail"]}');
+  await shows(page.locator(".notice"), "The container broken keeps restarting.");
+  await page.getByRole("link", { name: "broken" }).click();
+  await shows(page.getByRole("log"), "DATABASE is not set");
+  for (const name of ["broken", "web"]) await coterie("rm", name);
+});
+
+test("the key search finds one key among many at the first try", async () => {
+  const body = Array.from({ length: 20_000 }, (_, n) => `SET many:${n} x\r\n`).join("");
+  const port = String(new URL(cluster.urlOf(1)).port - 1000);
+  execFileSync("redis-cli", ["-p", port, "--pipe"], { input: `${body}SET needle x\r\n` });
+  await visit(page, "keys");
+  await field("Prefix").fill("needl");
+  await button(page, "Search").click();
+  await row(page, "Keys", "needle").waitFor();
 });
 
 test("the log of a chosen node is filtered", async () => {

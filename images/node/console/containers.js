@@ -2,9 +2,10 @@
 
 import { action, isRunning } from "./actions.js";
 import { read, source, statusOf } from "./cluster.js";
+import { container, shortImage } from "./container.js";
 import { h } from "./dom.js";
 import { bytes, count, micros, nodeName } from "./format.js";
-import { queryString } from "./route.js";
+import { linkTo, parameter, queryString } from "./route.js";
 import { request } from "./session.js";
 import { load } from "./store.js";
 import { badge, card, data, empty, facts, meter, table, toneOf, when } from "./widgets.js";
@@ -16,6 +17,7 @@ const MIGRATION_MS = 120_000;
 
 export function containers() {
   return when(read("/v1/containers"), ({ containers, replicas }) => {
+    if (parameter("name")) return container(parameter("name"), { containers, replicas });
     const migrations = when(read("/v1/schedule/migrations"), (it) => migrationTable(it, replicas[0]));
     if (containers.length === 0) {
       const none = empty(
@@ -47,11 +49,11 @@ function containerTable(rows) {
   return table(
     { label: "Containers", rows, key: (it) => it.name },
     {
-      Container: (it) => data(it.name),
+      Container: ({ name }) => h("a", { href: linkTo("containers", { name }) }, data(name)),
       Condition: (it) => badge(it.condition),
       "#Ready": (it) => `${it.ready} of ${it.wanted}`,
       "#Revision": (it) => it.revision,
-      Image: ({ image }) => h("span.data", { title: image }, image.replace(/(sha256:.{12}).*/, "$1")),
+      Image: (it) => shortImage(it.image),
       Problem: (it) => [it.problem, it.advice && `; ${it.advice}`],
     },
   );

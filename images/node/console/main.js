@@ -158,7 +158,7 @@ function revealLink() {
   document.querySelector("#views [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
 }
 
-const place = () => `${route().view} ${parameter("trace")}`;
+const place = () => `${route().view} ${parameter("trace")} ${parameter("name")}`;
 let shownPlace = place();
 
 addEventListener("hashchange", () => {

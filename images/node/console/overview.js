@@ -7,8 +7,9 @@ import { count, DASH, micros, nodeName, traffic } from "./format.js";
 import { writeForm } from "./keys.js";
 import { allLinks, FEW, linksOf, map } from "./map.js";
 import { entriesTable } from "./raft-log.js";
+import { linkTo } from "./route.js";
 import { request } from "./session.js";
-import { watch } from "./store.js";
+import { load, watch } from "./store.js";
 import { badge, card, empty, note, scroller, table, tile, when } from "./widgets.js";
 
 /** @import {Member} from "./cluster.js" */
@@ -16,6 +17,7 @@ import { badge, card, empty, note, scroller, table, tile, when } from "./widgets
 
 const HISTORY_MS = 60_000;
 const GAP_MS = 5000;
+const SCHEDULE_MS = 5000;
 /** Rates are averages over at least this time, because reports do not arrive in step with the samples. */
 const RATE_MS = 1900;
 
@@ -27,6 +29,7 @@ export function overview() {
   const links = allLinks(nodes);
   const isFew = nodes.length <= FEW;
   return [
+    h("div", { "aria-live": "polite" }, restarting()),
     tiles(nodes, links),
     h("div.columns", {}, [
       card("Cluster", map(nodes, links), scroller("Nodes", h("ul.nodes", {}, nodes.map(nodeRow)))),
@@ -38,6 +41,16 @@ export function overview() {
     ]),
     card(isFew ? "Links" : `Links of node ${source()}`, linksTable(isFew ? links : linksOf(source()))),
   ];
+}
+
+/** A warning for each container that keeps restarting. */
+function restarting() {
+  /** @type {import("./store.js").Answer<{restarting?: string | null}>} */
+  const { body } = load(source(), "/v1/schedule", Math.floor(Date.now() / SCHEDULE_MS));
+  return body?.restarting?.split(",").map((name) => {
+    const link = h("a", { href: linkTo("containers", { name }) }, name);
+    return h("p.notice", { key: name }, "The container ", link, " keeps restarting.");
+  });
 }
 
 /** @type {(nodes: Member[], links: Link[]) => import("./dom.js").Child} */

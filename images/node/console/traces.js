@@ -10,19 +10,20 @@ import { badge, card, data, empty, field, form, gaps, meter, table, when } from 
 export function traces() {
   if (parameter("trace")) return waterfall(parameter("trace"));
 
-  const [operation, min_ms, error] = ["operation", "min_ms", "error"].map(parameter);
+  const [service, operation, min_ms, error] = ["service", "operation", "min_ms", "error"].map(parameter);
   const filters = form(
     (values) => go({ error: "", ...values }),
+    field("Service", { name: "service", value: service }),
     field("Operation", { name: "operation", value: operation, placeholder: "SET" }),
     field("At least (ms)", { name: "min_ms", value: min_ms, type: "number", min: 0, step: 0.001 }),
     field("Only errors", { name: "error", type: "checkbox", value: "true", checked: Boolean(error) }),
     h("button", {}, "Filter"),
   );
-  const answer = read("/v1/traces", { operation, min_ms, error });
+  const answer = read("/v1/traces", { service, operation, min_ms, error });
   return card(
     "Latest traces",
     filters,
-    when(answer, (report) => list(report, Boolean(operation || min_ms || error))),
+    when(answer, (report) => list(report, Boolean(service || operation || min_ms || error))),
   );
 }
 
@@ -43,6 +44,8 @@ function list(report, isFiltered) {
           " ",
           it.error && badge("error"),
         ],
+        HTTP: (it) => it.method && data([it.method, it.path].filter(Boolean).join(" ")),
+        "#Status": (it) => it.status,
         "#Took": (it) => nanos(it.duration_ns),
         Relative: (it) => meter(it.duration_ns, longest, nanos(it.duration_ns)),
         Where: (it) => (it.node ? nodeName(it.node) : data(it.service)),

@@ -6,7 +6,7 @@ import { DASH, percent } from "./format.js";
 /** @import {Child} from "./dom.js" */
 
 const TONES = {
-  good: "healthy ready active won verified promoted moved succeeded committed primary backup replicate",
+  good: "healthy ready active won verified promoted moved succeeded committed primary backup replicate current",
   bad: "unreachable unhealthy failed error stuck rejected panic rolled_back node_lost timed_out silent",
   warn: "disconnected isolated catching_up degraded incomplete backing_off lost warn draining open pending",
   busy: "leader running starting joining updating migrating snapshot probe",

@@ -31,6 +31,10 @@ struct Summary {
     service: String,
     node: Option<NodeId>,
     has_failed: bool,
+    /// The method, the path and the status, if it is an HTTP request.
+    method: Option<String>,
+    path: Option<String>,
+    status: Option<u64>,
 }
 
 /// What all nodes together have measured of one operation.
@@ -135,12 +139,20 @@ impl Results {
         let service = span.destinations().into_iter().flatten().next().unwrap_or(span.service());
         let service = printable(service, NAME_COLUMNS);
         let name = printable(span.operation(), NAME_COLUMNS);
-        let node = span.node();
-        let has_failed = span.error().is_some();
-        self.summaries.insert(
-            index,
-            Summary { trace_id, start_unix_nanos, duration, name, service, node, has_failed },
-        );
+        let text = |key| span.text(key).map(|it| printable(it, NAME_COLUMNS));
+        let summary = Summary {
+            trace_id,
+            start_unix_nanos,
+            duration,
+            name,
+            service,
+            node: span.node(),
+            has_failed: span.error().is_some(),
+            method: text("http.request.method"),
+            path: text("url.path").or_else(|| text("http.route")),
+            status: span.integer(telemetry::conventions::STATUS),
+        };
+        self.summaries.insert(index, summary);
         self.summaries.truncate(limit);
     }
 
@@ -208,7 +220,10 @@ impl Results {
             .column("node", |it| it.node.map(NodeId::get))
             .column("duration_ns", |it| it.duration.as_nanos())
             .column("age_ms", |it| age(it).as_millis())
-            .column("error", |it| it.has_failed);
+            .column("error", |it| it.has_failed)
+            .column("method", |it| it.method.as_ref().map(Value::text))
+            .column("path", |it| it.path.as_ref().map(Value::text))
+            .column("status", |it| it.status);
         Listings { for_people: short.build(), for_programs: full.build() }
     }
 
