@@ -1155,11 +1155,42 @@ paths:
         - {name: previous, in: query, schema: {type: boolean}}
         - {name: replica, in: query, schema: {type: integer}}
         - {name: from, in: query, schema: {type: integer}}
+        - {name: lines, in: query, schema: {type: boolean}}
       responses:
         "200":
           description: OK
           content:
             text/plain: {schema: {type: string}}
+            application/json: {schema: {type: object}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/usage:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: What a replica uses
+      parameters:
+        - {name: replica, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/revisions:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The current and the previous revisions of a container
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/rollback:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: Returns a container to a previous revision
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: revision, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
         default: {$ref: "#/components/responses/Error"}
   /v1/containers/{name}/snapshot:
     parameters:
@@ -1774,6 +1805,9 @@ components:
         duration_ns: {type: integer}
         age_ms: {type: integer}
         error: {type: boolean}
+        method: {type: string, nullable: true}
+        path: {type: string, nullable: true}
+        status: {type: integer, nullable: true}
     Trace:
       description: >-
         `start_unix_ns` is a string, because the number is too large for JavaScript.
@@ -2008,6 +2042,9 @@ components:
         problem: {type: string, nullable: true}
         advice: {type: string, nullable: true}
         failed_replica: {type: string, nullable: true}
+        runs: {type: integer, nullable: true}
+        last_run_at: {type: string, nullable: true}
+        next_run_at: {type: string, nullable: true}
     Replica:
       type: object
       required: [replica, node, revision, phase, restarts, last_exit, gpus, moving_to]

@@ -58,6 +58,9 @@ pub(super) struct Occurrence {
 pub struct Logs {
     /// The lines, encoded for OTLP.
     pub items: Vec<u8>,
+    /// The lines of containers, as whole batches. They have a limit of their own, so that a program cannot
+    /// crowd out the node's lines.
+    pub batches: Vec<u8>,
     /// The number of queued lines.
     pub queued: u64,
     /// The number of lines for which there was no room.

@@ -70,16 +70,18 @@ pub(crate) enum Command {
     },
     /// Print the log of a node, or the output of a container
     Logs {
-        /// The number of a node; or a container's first replica, or its replica N
+        /// The number of a node; a container; or its replica N
         #[arg(value_name = "NODE|NAME[/N]", value_parser = parse_source)]
         source: LogSource,
-        /// Keep printing what is added
+        /// Keep printing what is added; for a container, by all of its replicas
         #[arg(short, long)]
         follow: bool,
         /// The end of a node's previous run; or the output of the replica that has failed in an update, or
         /// was replaced last
         #[arg(short, long, conflicts_with = "follow")]
         previous: bool,
+        #[command(flatten)]
+        style: containers::logs::Style,
     },
 }
 
@@ -133,8 +135,10 @@ impl Command {
                 return console::attach(&cluster, cluster.description.parse_node(&node)?);
             }
             Self::Sh { node, command } => return run_in_shell(&*target.open()?, &node, &command),
-            Self::Logs { source, follow, previous } => match source {
+            Self::Logs { source, follow, previous, style } => match source {
                 LogSource::Node(node) => {
+                    let problem = "--all, --timestamps and --json are for containers";
+                    anyhow::ensure!(style == Default::default(), UsageError(problem.into()));
                     let cluster = target.open()?;
                     match cluster.description().parse_node(&node)? {
                         node if previous => remote::log::print_previous(&*cluster, node)?,
@@ -142,7 +146,7 @@ impl Command {
                     }
                 }
                 LogSource::Replica(it) => {
-                    containers::logs::show(&*target.open()?, &it, previous, follow)?
+                    containers::logs::show(&*target.open()?, &it, previous, follow, style)?
                 }
             },
         }

@@ -47,13 +47,15 @@ pub(crate) fn sentence(cluster: &dyn Cluster, row: &Value, subject: &str) -> Str
 }
 
 /// The listings of a report, and their columns.
-const TABLES: [(&str, &[&str]); 4] = [
+const TABLES: [(&str, &[&str]); 6] = [
     ("steps", &["replica", "action", "node"]),
     ("containers", &["name", "condition", "ready", "wanted", "revision", "problem"]),
     (
         "replicas",
         &["replica", "node", "phase", "revision", "restarts", "last_exit", "last_exit_at"],
     ),
+    ("schedules", &["name", "runs", "last_run_at", "next_run_at"]),
+    ("revisions", &["revision", "state", "replaced_at", "image_kept", "image"]),
     ("images", &["name", "size_bytes", "nodes", "digest"]),
 ];
 

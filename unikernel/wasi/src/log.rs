@@ -4,6 +4,17 @@ use alloc::collections::VecDeque;
 
 use crate::heap::{self, OutOfMemory};
 use crate::record::{Loader, Saver};
+use crate::streams::StreamId;
+
+/// The log remembers so many changes of the client for which the program writes.
+const CAUSES_MAX: usize = 16;
+
+/// The output from this offset on was written for this client.
+#[derive(Clone, Copy, Default, Debug)]
+struct Cause {
+    offset: u64,
+    client: Option<StreamId>,
+}
 
 /// Standard output and standard error, in the order in which they were written. An offset counts all bytes
 /// since the process started, so it stays valid when old output is dropped or the process moves.
@@ -11,6 +22,8 @@ use crate::record::{Loader, Saver};
 pub struct Log {
     start: u64,
     ring: VecDeque<u8>,
+    /// The latest first. This is only an observation for traces, so snapshots leave it out.
+    causes: [Cause; CAUSES_MAX],
 }
 
 impl Log {
@@ -28,6 +41,27 @@ impl Log {
         match skipped.checked_sub(front.len()) {
             Some(skipped) => (offset, &back[skipped..]),
             None => (offset, &front[skipped..]),
+        }
+    }
+
+    /// The client that was [served](crate::Streams::served) when the byte at this offset was written, and the
+    /// offset up to which that holds.
+    pub fn cause(&self, offset: u64) -> (Option<StreamId>, u64) {
+        let later = self.causes.iter().take_while(|it| it.offset > offset).count();
+        let end = self.causes[..later].last().map_or(self.end(), |it| it.offset);
+        (self.causes.get(later).and_then(|it| it.client), end)
+    }
+
+    /// Whether the causes of the output from this offset on will soon be forgotten.
+    pub fn has_many_causes_since(&self, offset: u64) -> bool {
+        self.causes[CAUSES_MAX / 2].offset > offset
+    }
+
+    /// The next output is written for this client.
+    pub(crate) fn attribute(&mut self, client: Option<StreamId>) {
+        if self.causes[0].client != client {
+            self.causes.copy_within(..CAUSES_MAX - 1, 1);
+            self.causes[0] = Cause { offset: self.end(), client };
         }
     }
 
@@ -56,6 +90,6 @@ impl Log {
     }
 
     pub(crate) fn load(l: &mut Loader<'_>, limit: usize) -> Log {
-        Log { start: l.counter(), ring: l.bytes(limit, "the log").into() }
+        Log { start: l.counter(), ring: l.bytes(limit, "the log").into(), ..Log::default() }
     }
 }

@@ -11,6 +11,8 @@ use crate::{SpanId, TraceId};
 /// The severity of a log record, with OpenTelemetry's numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Severity {
+    /// Details for developers.
+    Debug = 5,
     /// Normal operation.
     Info = 9,
     /// Something is degraded.
@@ -38,6 +40,7 @@ impl LogRecord<'_> {
     /// Appends the record to the items for [`Source::batch`](super::Source::batch).
     pub fn encode(&self, items: &mut Vec<u8>) {
         let severity = match self.severity {
+            Severity::Debug => "DEBUG",
             Severity::Info => "INFO",
             Severity::Warn => "WARN",
             Severity::Error => "ERROR",

@@ -182,6 +182,18 @@ impl Source {
         Source { resource, scope }
     }
 
+    /// A replica of a container on a node.
+    pub fn of_replica(container: &str, number: u16, node: base::NodeId) -> Source {
+        let mut source = Source { resource: Vec::new(), scope: Vec::new() };
+        let field = schema::resource::ATTRIBUTES;
+        Encoder(&mut source.resource)
+            .text_attribute(field, "service.name", container)
+            .text_attribute(field, "service.instance.id", &alloc::format!("{container}/{number}"))
+            .integer_attribute(field, crate::keys::NODE, node.get().into());
+        Encoder(&mut source.scope).text(schema::scope::NAME, SERVICE_NAME);
+        source
+    }
+
     /// A batch of these encoded log records or metrics.
     pub fn batch(&self, items: &[u8]) -> Vec<u8> {
         let mut batch = Vec::new();

@@ -25,6 +25,10 @@ pub(crate) struct Parameters {
     pub(crate) from: u64,
     /// Whether the log is that of the previous replica.
     pub(crate) is_previous: bool,
+    /// Whether the log is returned as lines in JSON, with their times and traces.
+    pub(crate) wants_lines: bool,
+    /// The number of the revision of a rollback. Without one, it is the previous revision.
+    pub(crate) revision: u64,
     /// The name of a snapshot's next part. Without one, a snapshot begins.
     pub(crate) next: u64,
     /// The number of a block of an image. It comes from the path.
@@ -42,6 +46,8 @@ record!(Parameters {
     closes,
     from,
     is_previous,
+    wants_lines,
+    revision,
     next,
     block,
     image_bytes,
@@ -56,6 +62,9 @@ impl Parameters {
             "replica" => self.replica = value,
             "node" => self.node = value,
             "close" => self.closes = value == 1,
+            "previous" => self.is_previous = value == 1,
+            "lines" => self.wants_lines = value == 1,
+            "revision" => self.revision = value,
             "from" => self.from = value,
             "next" => self.next = value,
             "image_bytes" => self.image_bytes = value,
@@ -99,17 +108,17 @@ fn of_replica(request: &http::Request, segments: &str, position: &str) -> RouteA
     let is_log = position == "from";
     for (key, value) in request.parameters() {
         if is_log
-            && key == "previous"
+            && matches!(key, "previous" | "lines")
             && let Some(Ok(flag)) = value.as_deref().map(str::parse::<bool>)
         {
-            parameters.is_previous = flag;
+            parameters.set(key, flag.into());
             continue;
         }
         match value.and_then(|value| value.parse().ok()) {
             Some(number @ 1..) if key == "replica" => parameters.replica = number,
             Some(number) if key == position => parameters.set(position, number),
             _ => {
-                let previous = if is_log { "previous=true, " } else { "" };
+                let previous = if is_log { "lines=true, previous=true, " } else { "" };
                 return Err(invalid(format_args!(
                     "the parameters are {previous}replica=NUMBER and {position}=NUMBER"
                 )));
@@ -141,6 +150,14 @@ pub(super) fn of_migration(request: &http::Request, segments: &str) -> RouteArgu
 
 pub(super) fn of_restart(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN, "replica=NUMBER"])
+}
+
+pub(super) fn of_rollback(request: &http::Request, segments: &str) -> RouteArguments {
+    with_parameters(request, segments, &[DRY_RUN, "revision=NUMBER"])
+}
+
+pub(super) fn of_usage(request: &http::Request, segments: &str) -> RouteArguments {
+    with_parameters(request, segments, &["replica=NUMBER"])
 }
 
 /// Accepts each of the `known` parameters at most once, and no other: a mistake must not make a dry run real.

@@ -8,6 +8,7 @@ use base::{Duration, Instant};
 use wasi::{Process, Refusal, StreamId, Streams};
 
 use super::assignment::Assignment;
+use super::watchdog::Watchdog;
 
 /// The length of `HTTP/1.1 200`.
 const STATUS_END: usize = 12;
@@ -51,6 +52,7 @@ pub(super) struct Check {
     pub(super) starting_until: Instant,
     /// What the program had done when a check was last due.
     seen: Activity,
+    pub(super) watchdog: Watchdog,
 }
 
 impl Check {
@@ -63,11 +65,13 @@ impl Check {
             is_withdrawn: false,
             starting_until: now,
             seen: Activity::default(),
+            watchdog: Watchdog::default(),
         }
     }
 
     pub(super) fn poll_timeout(&self, assignment: &Assignment) -> Option<Instant> {
-        assignment.revision.template.check.as_ref().map(|_| self.due)
+        let check = assignment.revision.template.check.as_ref().map(|_| self.due);
+        Instant::earliest([check, self.watchdog.poll_timeout()])
     }
 
     /// Whether the program has failed so often that it should get no clients.
@@ -85,6 +89,7 @@ impl Check {
     pub(super) fn postpone(&mut self, pause: Duration) {
         self.due += pause;
         self.starting_until += pause;
+        self.watchdog.postpone(pause);
     }
 
     /// Appends the state of the check as of `now`, for a migration.

@@ -27,7 +27,8 @@ pub const SCHEDULE: u16 = 4;
 /// The version of the cluster from which commands may have [extensions](sched::state::Command::extension).
 pub const VERSION: u32 = 7;
 
-/// The version of the cluster from which containers may have pools of instances, and CPU limits of their own.
+/// The version of the cluster from which containers may have pools of instances, and the scheduler has its
+/// [latest extensions](sched::state::Command::latest_extension).
 pub const POOLS_VERSION: u32 = 11;
 
 /// Everything that leads to the service.
@@ -99,6 +100,18 @@ pub const DEFINITION: Definition = Definition {
             &ShellOperation::Restart,
             "restart replicas, or run a job again",
         ),
+        ShellCommand::report(
+            "schedule history",
+            "NAME",
+            &Operation::Query(Query::Revisions),
+            "current and previous revisions",
+        ),
+        ShellCommand::new(
+            "schedule rollback",
+            "NAME [REVISION]",
+            &ShellOperation::RollBack,
+            "return to a previous revision",
+        ),
         ShellCommand::new(
             "schedule scale",
             "NAME COUNT",
@@ -164,6 +177,14 @@ pub const DEFINITION: Definition = Definition {
             "/v1/containers/NAME/restart",
             &Operation::Change(Change::Restart),
             arguments::of_restart,
+        ),
+        route("GET", "/v1/containers/NAME/revisions", &Operation::Query(Query::Revisions)),
+        Route::new("GET", "/v1/containers/NAME/usage", &Operation::Usage, arguments::of_usage),
+        Route::new(
+            "POST",
+            "/v1/containers/NAME/rollback",
+            &Operation::Change(Change::RollBack),
+            arguments::of_rollback,
         ),
         change("POST", "/v1/containers/NAME/scale", &Operation::Change(Change::Scale)),
     ],

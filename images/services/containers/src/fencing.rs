@@ -16,9 +16,10 @@ use base::codec::{DecodeError, Reader, Writer};
 use base::{Instant, LiteMap, limits};
 use bytes::Bytes;
 use kvproto::command::{Command, Write};
-use sched::{Epoch, Name, NodeKey};
+use sched::{Epoch, NodeKey};
 use service::{Effect, ErrorCode, Outcome, Owner, ServiceError};
 
+use super::callees::Callee;
 use super::ids::{ProgramStream, RunId};
 use super::keys::Access;
 use super::outbox::{Awaited, Outbox};
@@ -47,7 +48,7 @@ pub(super) struct Fences {
     /// Invariant: the size of the commands of the proposed writes.
     proposed_bytes: usize,
     /// Streams that wait for a read, and their services.
-    opening: LiteMap<(RunId, wasi::StreamId), Name>,
+    opening: LiteMap<(RunId, wasi::StreamId), Callee>,
 }
 
 impl Fences {
@@ -96,7 +97,7 @@ impl Fences {
         self.propose(outbox);
     }
 
-    pub(super) fn open(&mut self, run: RunId, id: wasi::StreamId, to: Name, outbox: &mut Outbox) {
+    pub(super) fn open(&mut self, run: RunId, id: wasi::StreamId, to: Callee, outbox: &mut Outbox) {
         self.opening.insert((run, id), to);
         outbox.ask(Awaited::Open { run, stream: id }, Effect::Read);
     }

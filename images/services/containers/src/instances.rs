@@ -126,10 +126,10 @@ impl Instances {
         self.postpone(listener, now + RETRY_AFTER);
     }
 
-    /// The mesh is full. Returns the replica's first epoch, if that is news.
-    pub(super) fn handle_refusal(&mut self, listener: Listener) -> Option<Epoch> {
-        let instance = self.instances.get_mut(&listener)?;
-        (!core::mem::replace(&mut instance.is_refused, true)).then_some(instance.origin)
+    /// The mesh is full. Returns whether that is news.
+    pub(super) fn handle_refusal(&mut self, listener: Listener) -> bool {
+        let instance = self.instances.get_mut(&listener);
+        instance.is_some_and(|it| !core::mem::replace(&mut it.is_refused, true))
     }
 
     fn postpone(&mut self, listener: Listener, due: Instant) {

@@ -7,9 +7,12 @@ extern crate alloc;
 mod addresses;
 mod arguments;
 mod assignment;
+mod callees;
 mod checks;
 mod definition;
 mod fencing;
+mod following;
+mod health;
 mod identities;
 mod ids;
 mod instances;
@@ -36,6 +39,7 @@ mod tunnels;
 mod turns;
 mod uploads;
 mod views;
+mod watchdog;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
@@ -60,16 +64,16 @@ use assignment::Assignment;
 pub use definition::{DEFINITION, POOLS_VERSION, SCHEDULE, VERSION};
 use fencing::Fences;
 use instances::Instances;
-use logs::{Excerpt, Logs};
+use logs::Logs;
 use memory::Memory;
 use migration::Migrations;
 use outbox::{Awaited, Outbox, Topic};
 pub use partition::find_partitions;
 use programs::Programs;
-use requests::{DryRuns, Pending};
+use requests::{DryRuns, Inquiry, Pending};
 use runs::RunningReplicas;
 use snapshots::Snapshots;
-use tunnels::{Route, Tunnels};
+use tunnels::Tunnels;
 use uploads::Uploads;
 
 /// The tag of the service's requests to the disk.
@@ -180,7 +184,7 @@ impl Containers {
                 ..Default::default()
             },
             instances: Instances::default(),
-            logs: Logs::new(log_bytes),
+            logs: Logs::new(log_bytes, id, probe.clone()),
             snapshots: Snapshots::new(probe.clone(), seed),
             pending: BTreeMap::new(),
             dry_runs: DryRuns::default(),
@@ -192,41 +196,6 @@ impl Containers {
             #[cfg(feature = "slicing")]
             slicer: slicing::Slicer::default(),
         }
-    }
-
-    /// Whether the cluster has ever had an image. Until then, the service costs no entry and no message.
-    fn is_in_use(&self) -> bool {
-        self.scheduler.state().index().0 > 0
-    }
-
-    /// Tells the scheduler about the leader, without which it does nothing. That waits until the cluster uses
-    /// containers, and the images on the disk are known.
-    fn tell_leader(&mut self) {
-        let leader = self.leader.filter(|_| self.is_disk_read && self.is_in_use());
-        if leader != core::mem::replace(&mut self.told_leader, leader) {
-            self.scheduler.handle_leader(leader.map(Into::into));
-        }
-    }
-
-    /// Brings all parts of the service into line with the scheduler's state.
-    fn follow_state(&mut self, now: Instant) {
-        self.tell_leader();
-        self.conclude_uploads();
-        self.follow_drain(now);
-        self.endings.follow(self.scheduler.state());
-        let state = self.scheduler.state();
-        self.logs.prune(state, self.id.into(), &self.runs);
-        let keeps_running_here =
-            |route: Route| route.owner == self.id && self.runs.keeps_running(route.epoch);
-        self.tunnels.handle_state(&self.scheduler, &keeps_running_here, now);
-        // While it has its allocation, a replica that starts again finds its program. If the store
-        // waits for memory, the state is behind, and the allocation may be gone.
-        let host = state.room().host(self.id.into()).filter(|_| !self.memory.is_recalled);
-        self.programs.prune(&|digest| {
-            let mut allocations = host.iter().flat_map(|host| &host.allocations);
-            allocations.any(|it| it.revision.digest == *digest)
-                || self.assignments.iter().any(|it| it.revision.digest == *digest)
-        });
     }
 
     fn can_begin_upload(&self) -> bool {
@@ -287,7 +256,7 @@ impl Containers {
         match topic {
             Topic::Scheduler => self.scheduler.handle_message(from.into(), &message, now),
             Topic::Blobs => self.blobs.handle_message(from, &message, now)?,
-            Topic::Logs => self.handle_excerpt(from, Excerpt::decode(&message)?),
+            Topic::Inquiries => self.handle_inquiry(from, Inquiry::decode(&message)?),
             Topic::Tunnels => self.tunnels.handle_message(from, message),
             Topic::Migration => self.handle_migration_message(from, &message, now)?,
         }
@@ -302,7 +271,8 @@ impl Containers {
             NetworkEvent::Ready(stream) => self.tunnels.handle_ready(stream.id()),
             NetworkEvent::Closed(id) => self.tunnels.handle_closed(id),
             NetworkEvent::Relay(streams) => {
-                self.tunnels.work(streams, &mut self.runs, &self.scheduler, &mut self.outbox, now)
+                self.tunnels.work(streams, &mut self.runs, &self.scheduler, &mut self.outbox, now);
+                self.log_refusals();
             }
             NetworkEvent::Datagram(_) | NetworkEvent::Configured { .. } => {}
         }
@@ -343,9 +313,7 @@ impl Service for Containers {
                 let members = peers.iter().chain([&self.id]);
                 self.scheduler.handle_members(members.map(|id| (*id).into()).collect());
             }
-            Event::Membership(membership) => {
-                self.runs.allows_pools = membership.version >= POOLS_VERSION
-            }
+            Event::Membership(membership) => self.handle_version(membership.version),
             Event::Leader(leader) => {
                 self.leader = leader;
                 self.tell_leader();
@@ -367,10 +335,7 @@ impl Service for Containers {
                 self.migrations.round_trip = round_trip;
             }
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
-            Event::Date(origin) => {
-                self.origin_unix_nanos = origin;
-                self.is_date_changed = true;
-            }
+            Event::Date(origin) => self.handle_date(origin),
             Event::Slice(slice) => self.handle_slice(slice, now),
             Event::Network(event) => self.handle_network(event, now),
             _ => {}

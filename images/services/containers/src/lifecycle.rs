@@ -11,6 +11,7 @@ use sched::{Epoch, Event, Output};
 use service::{Effect, ErrorCode, Outcome};
 
 use super::assignment::Assignment;
+use super::callees::Callee;
 use super::ids::{Listener, ProgramStream, RunId};
 use super::keys::Access;
 use super::outbox::{Awaited, Topic};
@@ -79,7 +80,7 @@ impl Containers {
     fn assign(&mut self, assignment: Assignment) {
         // The reason is in the log of its predecessor, if that still exists.
         let exit = self.scheduler.state().replica(&assignment.replica).and_then(|it| it.last_exit);
-        if let Some(exit) = exit.filter(|_| !self.logs.has(assignment.origin)) {
+        if let Some(exit) = exit.filter(|_| self.logs.get(assignment.origin).is_none()) {
             let text = format!("starts again: it {exit}");
             self.logs.report(&assignment, Level::Info, &text, &mut self.outbox);
         }
@@ -88,7 +89,7 @@ impl Containers {
 
     fn stop(&mut self, epoch: Epoch, reason: Option<Exit>, now: Instant) {
         let run = self.runs.touch_epoch(epoch).map(|run| {
-            self.logs.take_output(run);
+            self.logs.take_output(run, &self.tunnels.program_ends);
             &run.assignment
         });
         let assignment = run.or(self.assignments.iter().find(|it| it.epoch == epoch));
@@ -215,25 +216,19 @@ impl Containers {
             if run.assignment.revision.template.instances > Some(1)
                 && run.process.pool_status().is_none()
             {
-                self.logs.log(run.assignment.origin, NO_POOL);
+                self.logs.log(&run.assignment, NO_POOL);
             }
         }
         run.shrink_pool();
-        let has_connections = || self.tunnels.program_ends.has_output_of(epoch);
-        if run.may_execute()
-            && let Some(is_healthy) =
-                run.check.advance(&run.assignment, &mut run.process, &has_connections, now)
-        {
-            let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
-            self.scheduler.handle_event(epoch, event, now);
-            self.instances.follow_check(run, &mut self.outbox, now);
-        }
+        self.logs.take_output(run, &self.tunnels.program_ends);
+        self.follow_health(id, now);
+        let Some(run) = self.runs.get_mut(id) else { return true };
         let end = run.poll_end();
         if end.as_ref().is_some_and(|(event, _)| is_crash(*event)) {
             self.tunnels.program_ends.answer_after_crash(epoch, run.process.streams());
         }
-        self.logs.take_output(run);
         self.take_outputs(id, now);
+        self.log_refusals();
         #[cfg(feature = "slicing")]
         self.disturb(id, now);
         self.discard_or_schedule(id, end, now);
@@ -286,9 +281,11 @@ impl Containers {
         match outcome.into_output::<mesh_service::Call>() {
             Ok(()) => {}
             Err(error) if error.code() == ErrorCode::Full => {
-                if let Some(origin) = self.instances.handle_refusal(listener) {
+                if self.instances.handle_refusal(listener)
+                    && let Some(run) = self.runs.touch_epoch(listener.epoch)
+                {
                     self.logs.log(
-                        origin,
+                        &run.assignment,
                         &format!("clients cannot reach this replica: {}", error.text()),
                     );
                 }
@@ -333,6 +330,17 @@ impl Containers {
         self.is_state_changed = true;
     }
 
+    /// Tells the logs of replicas why their connections have failed, because programs only get an error number.
+    pub(super) fn log_refusals(&mut self) {
+        for (epoch, reason) in self.tunnels.calls.refusals.drain(..) {
+            if let Some(run) = self.runs.touch_epoch(epoch).filter(|run| run.last_refusal != reason)
+            {
+                self.logs.log(&run.assignment, &reason);
+                run.last_refusal = reason;
+            }
+        }
+    }
+
     /// Passes on what a program has asked for: streams to services, room in its streams, and calls to the
     /// store.
     pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
@@ -343,23 +351,29 @@ impl Containers {
         let epoch = run.assignment.epoch;
         while let Some(output) = process.poll_output() {
             match output {
-                wasi::Output::Open { stream, service } => match service.parse::<sched::Name>() {
-                    Ok(service) => {
-                        let cause = process.streams().cause(stream);
-                        tunnels.program_ends.trace_opening(
-                            ProgramStream { epoch, stream },
-                            &service,
-                            cause,
-                            now,
-                        );
-                        if keeps_running {
-                            tunnels.call(ProgramStream { epoch, stream }, service);
-                        } else {
-                            fences.open(id, stream, service, outbox);
+                wasi::Output::Open { stream, service } => {
+                    let id_of_stream = ProgramStream { epoch, stream };
+                    match Callee::of(service, &run.assignment.revision.template) {
+                        Ok(callee) => {
+                            let cause = process.streams().cause(stream);
+                            tunnels.program_ends.trace_opening(
+                                id_of_stream,
+                                callee.host(),
+                                cause,
+                                now,
+                            );
+                            if keeps_running {
+                                tunnels.call(id_of_stream, callee);
+                            } else {
+                                fences.open(id, stream, callee, outbox);
+                            }
+                        }
+                        Err(reason) => {
+                            tunnels.calls.refusals.push((epoch, reason));
+                            process.streams_mut().abort(stream);
                         }
                     }
-                    Err(_) => process.streams_mut().abort(stream),
-                },
+                }
                 wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
                     tunnels.program_ends.handle_stream(epoch, stream)
                 }

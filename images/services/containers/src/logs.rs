@@ -1,76 +1,71 @@
-//! The latest output of each replica of this node, across its restarts and migrations, and the messages that
-//! fetch it.
-//!
-//! A question is 0, the ID of its request, the replica's first epoch and an offset (u64 each). The answer is
-//! 1, the same with the offset of its first byte, and the bytes.
+//! The latest output of each replica of this node, across its restarts and migrations.
 
-use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+mod export;
+mod log;
+
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::LiteMap;
-use base::codec::{DecodeError, Reader, Writer};
+use ::log::Level;
 use base::limits::CONTAINER_LOG_BYTES;
-use log::Level;
-use net::http;
+use base::{LiteMap, NodeId};
+use sched::Epoch;
 use sched::state::State;
-use sched::{Epoch, NodeKey};
-use service::{Effect, RequestId, Response};
+use service::Effect;
+use shell::Record;
+use telemetry::Probe;
+use trace::SpanContext;
 
 use super::assignment::Assignment;
 use super::outbox::Outbox;
 use super::runs::{RunningReplica, RunningReplicas};
+use super::tunnels::ProgramEnds;
+use export::Occasion;
+pub(super) use log::Log;
+use log::{STAMPS_MAX, Stamp};
 
-/// The end of the output of one replica.
-#[derive(Default)]
-pub(super) struct Log {
-    /// The offset of `bytes` in all of the output.
-    start: u64,
-    /// Invariant: at most [`CONTAINER_LOG_BYTES`].
-    bytes: VecDeque<u8>,
-}
+/// A log has one stamp for so many bytes of its replica's memory, which keeps the stamps a small part of that.
+const BYTES_PER_STAMP: u64 = 2 * 1_024;
 
 pub(super) struct Logs {
     /// By the first epochs of their replicas.
     logs: LiteMap<Epoch, Log>,
-    /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
-    count_max: usize,
-}
-
-/// A question, or with `bytes` its answer.
-pub(super) struct Excerpt {
-    pub(super) request: RequestId,
-    pub(super) epoch: Epoch,
-    pub(super) offset: u64,
-    pub(super) bytes: Option<Vec<u8>>,
-}
-
-impl Log {
-    /// The inverse of [`Logs::save`].
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Log, DecodeError> {
-        let start = reader.u64()?.min(u64::MAX / 2);
-        Ok(Log { start, bytes: reader.length_prefixed(CONTAINER_LOG_BYTES)?.to_vec().into() })
-    }
+    /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this size.
+    budget_bytes: usize,
+    node: NodeId,
+    probe: Probe,
 }
 
 impl Logs {
-    pub(super) fn new(budget_bytes: usize) -> Logs {
-        Logs { logs: LiteMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+    pub(super) fn new(budget_bytes: usize, node: NodeId, probe: Probe) -> Logs {
+        Logs { logs: LiteMap::new(), budget_bytes, node, probe }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.logs.is_empty()
     }
 
-    pub(super) fn has(&self, epoch: Epoch) -> bool {
-        self.logs.contains_key(&epoch)
+    pub(super) fn get(&self, origin: Epoch) -> Option<&Log> {
+        self.logs.get(&origin)
+    }
+
+    pub(super) fn put(&mut self, origin: Epoch, log: Log) {
+        self.logs.insert(origin, log);
     }
 
     /// Appends what a program has printed since the last call.
-    pub(super) fn take_output(&mut self, run: &mut RunningReplica) {
-        while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
-            self.append(run.assignment.origin, offset - run.logged, bytes);
+    pub(super) fn take_output(&mut self, run: &mut RunningReplica, ends: &ProgramEnds) {
+        let output = run.process.log();
+        while let (offset, bytes @ [_, ..]) = output.read(run.logged) {
+            if offset > run.logged {
+                self.logs.entry(run.assignment.origin).or_default().skip(offset - run.logged);
+            }
+            let (client, end) = output.cause(offset);
+            let bytes = &bytes[..bytes.len().min((end - offset) as usize)];
+            let request =
+                client.and_then(|client| ends.request_context(run.assignment.epoch, client));
+            self.append(&run.assignment, bytes, request);
             run.logged = offset + bytes.len() as u64;
         }
     }
@@ -83,110 +78,73 @@ impl Logs {
         text: &str,
         outbox: &mut Outbox,
     ) {
-        self.log(of.origin, text);
+        self.log(of, text);
         let line = text.split_once('\n').map_or(text, |(first, _)| first);
         outbox.effects.push_back(Effect::Log(level, format!("replica {}: {line}", of.replica)));
     }
 
-    /// Appends output, behind so many bytes that were dropped.
-    fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
-        let log = self.logs.entry(epoch).or_default();
-        let kept = &bytes[bytes.len().saturating_sub(CONTAINER_LOG_BYTES)..];
-        let dropped = dropped + (bytes.len() - kept.len()) as u64;
-        let room = if dropped > 0 { 0 } else { CONTAINER_LOG_BYTES - kept.len() };
-        let excess = log.bytes.len().saturating_sub(room);
-        log.bytes.drain(..excess);
-        log.start += excess as u64 + dropped;
-        let capacity = (log.bytes.len() + kept.len()).next_power_of_two();
-        log.bytes.reserve_exact(capacity - log.bytes.len());
-        log.bytes.extend(kept);
-    }
-
     /// Appends a line of the node itself.
-    pub(super) fn log(&mut self, epoch: Epoch, text: &str) {
-        let last = self.logs.get(&epoch).and_then(|log| log.bytes.back());
-        let line_end = if last.is_some_and(|byte| *byte != b'\n') { "\n" } else { "" };
-        self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());
+    pub(super) fn log(&mut self, of: &Assignment, text: &str) {
+        if self.get(of.origin).is_some_and(Log::is_within_line) {
+            self.append(of, b"\n", None);
+        }
+        self.append(of, format!("coterie: {text}\n").as_bytes(), None);
     }
 
-    /// Appends the log of a replica, for a migration.
-    pub(super) fn save(&self, epoch: Epoch, writer: &mut Writer<'_>) {
-        let empty = Log::default();
-        let Log { start, bytes } = self.logs.get(&epoch).unwrap_or(&empty);
-        let (front, back) = bytes.as_slices();
-        writer.u64(*start).u32(bytes.len() as u32).bytes(front).bytes(back);
-    }
-
-    pub(super) fn put(&mut self, epoch: Epoch, log: Log) {
-        self.logs.insert(epoch, log);
+    fn append(&mut self, of: &Assignment, bytes: &[u8], request: Option<SpanContext>) {
+        let telemetry = &mut *self.probe.get();
+        let unix_nanos = telemetry.tracer.clock.unix_nanos(telemetry.iteration);
+        let stamp =
+            Stamp { unix_ms: unix_nanos / 1_000_000, trace_id: request.map(|it| it.trace_id) };
+        let stamps_max = (of.memory_max_bytes() / BYTES_PER_STAMP).min(STAMPS_MAX as u64) as usize;
+        let log = self.logs.entry(of.origin).or_default();
+        log.append(bytes, stamp, stamps_max);
+        if let Some(queue) = &mut telemetry.logs {
+            let occasion = Occasion { replica: &of.replica, node: self.node, unix_nanos, request };
+            export::export(log, &occasion, queue);
+        }
     }
 
     /// Keeps the logs of this node's replicas, but only the latest of those that have ended or are the
     /// previous ones of their containers.
-    pub(super) fn prune(&mut self, state: &State, node: NodeKey, runs: &RunningReplicas) {
+    pub(super) fn prune(&mut self, state: &State, runs: &RunningReplicas) {
         if self.logs.is_empty() {
             return;
         }
+        let is_here = |node, origin| node == self.node.into() && self.logs.contains_key(&origin);
         let mut kept = BTreeSet::new();
         let mut ended = BTreeSet::new();
         let replicas = state.containers().values().flat_map(|it| it.replicas.values());
-        for replica in replicas.filter(|it| it.node == node && self.has(it.origin)) {
+        for replica in replicas.filter(|it| is_here(it.node, it.origin)) {
             let set = if replica.phase.is_final() { &mut ended } else { &mut kept };
             set.insert(replica.origin);
         }
-        for previous in state.containers().values().filter_map(|it| it.previous) {
-            if previous.node == node && self.has(previous.origin) {
-                ended.insert(previous.origin);
-            }
-        }
+        let previous = state.containers().values().filter_map(|it| it.previous);
+        ended.extend(previous.filter(|it| is_here(it.node, it.origin)).map(|it| it.origin));
         // A replica that keeps running is missing from the state until its node has joined again.
         kept.extend(runs.all().map(|run| run.assignment.origin));
-        kept.extend(ended.into_iter().rev().take(self.count_max));
-        self.logs.retain(|epoch, _| kept.contains(epoch));
+        let mut bytes = 0;
+        kept.extend(ended.into_iter().rev().take_while(|origin| {
+            bytes += self.logs[origin].heap_bytes().max(CONTAINER_LOG_BYTES);
+            bytes <= self.budget_bytes
+        }));
+        self.logs.retain(|origin, _| kept.contains(origin));
     }
 
-    /// The log from the offset that a question names, or from its oldest byte that is kept.
-    pub(super) fn answer(&self, question: &Excerpt) -> Excerpt {
-        let Some(log) = self.logs.get(&question.epoch) else {
-            return Excerpt { bytes: Some(Vec::new()), ..*question };
-        };
-        let offset = question.offset.clamp(log.start, log.start + log.bytes.len() as u64);
-        let bytes = log.bytes.range((offset - log.start) as usize..).copied().collect();
-        Excerpt { offset, bytes: Some(bytes), ..*question }
-    }
-}
-
-impl Excerpt {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut message = Vec::new();
-        let mut writer = Writer::new(&mut message);
-        writer.bool(self.bytes.is_some()).u64(self.request.0).u64(self.epoch.0).u64(self.offset);
-        writer.bytes(self.bytes.as_deref().unwrap_or_default());
-        message
+    /// A replica's log from this offset on, or from its oldest byte that is kept, and the offset of that.
+    pub(super) fn bytes(&self, origin: Epoch, from: u64) -> (u64, Vec<u8>) {
+        let Some(log) = self.get(origin) else { return (from, Vec::new()) };
+        let offset = log.clamp(from);
+        (offset, log.bytes_from(offset).collect())
     }
 
-    pub(super) fn decode(message: &[u8]) -> Result<Excerpt, DecodeError> {
-        let mut reader = Reader::new(message);
-        let is_answer = reader.bool()?;
-        let request = RequestId(reader.u64()?);
-        let epoch = Epoch(reader.u64()?);
-        let offset = reader.u64()?;
-        let bytes = is_answer.then(|| reader.rest().to_vec());
-        reader.finish().map(|()| Excerpt { request, epoch, offset, bytes })
-    }
-
-    /// The answer as an HTTP response. The program chooses the bytes, so browsers must not guess their type.
-    pub(super) fn into_response(self) -> Response {
-        let Excerpt { epoch: Epoch(epoch), offset, bytes, .. } = self;
-        let fields = format!(
-            "Coterie-Epoch: {epoch}\r\nCoterie-Offset: {offset}\r\nX-Content-Type-Options: nosniff\r\n"
-        );
-        let content = bytes.unwrap_or_default();
-        let fields = fields.into();
-        Response::Http(Box::new(http::Response {
-            content,
-            fields,
-            ..http::Response::text(200, "")
-        }))
+    /// A page of a replica's lines from this offset on.
+    pub(super) fn lines(&self, origin: Epoch, from: u64) -> Record {
+        let report = Record::default().with("epoch", origin.0);
+        match self.get(origin) {
+            Some(log) => log.describe(from, report),
+            // A client that follows a migration must not begin again.
+            None => Log::empty_at(from).describe(from, report),
+        }
     }
 }

@@ -19,6 +19,8 @@ pub(crate) enum Operation {
     Snapshot,
     /// Return the log of a replica.
     Logs,
+    /// Return what a replica uses.
+    Usage,
     /// Move a running replica to another node.
     Migrate,
 }
@@ -32,6 +34,8 @@ pub(crate) enum Query {
     Container,
     /// Why the replicas of a container wait, or are where they are.
     Explanation,
+    /// The current and the previous revisions of a container.
+    Revisions,
     Group,
     Groups,
     Images,
@@ -47,6 +51,7 @@ pub(crate) enum Change {
     DeleteContainer,
     Scale,
     Restart,
+    RollBack,
     DeleteImage,
     PutGroup,
     DeleteGroup,
@@ -66,6 +71,7 @@ pub(crate) enum Drain {
 pub(crate) enum ShellOperation {
     Migrate,
     Restart,
+    RollBack,
     Scale,
     Drain,
 }
@@ -77,11 +83,16 @@ impl Operation {
         match self {
             Operation::Change(change) => matches!(
                 change,
-                Change::PutContainer | Change::DeleteContainer | Change::Scale | Change::Restart
+                Change::PutContainer
+                    | Change::DeleteContainer
+                    | Change::Scale
+                    | Change::Restart
+                    | Change::RollBack
             ),
             Operation::Query(query) => query == Query::Container,
             Operation::Snapshot | Operation::Logs | Operation::Migrate => true,
             Operation::Status
+            | Operation::Usage
             | Operation::Drain(_)
             | Operation::PutImage
             | Operation::ReadBlock => false,

@@ -40,14 +40,15 @@ pub(super) enum Awaited {
 pub(super) enum Topic {
     Scheduler,
     Blobs,
-    Logs,
+    Inquiries,
     Tunnels,
     Migration,
 }
 
 impl Topic {
     pub(super) fn of(byte: u8) -> Option<Topic> {
-        let all = [Topic::Scheduler, Topic::Blobs, Topic::Logs, Topic::Tunnels, Topic::Migration];
+        let all =
+            [Topic::Scheduler, Topic::Blobs, Topic::Inquiries, Topic::Tunnels, Topic::Migration];
         all.get(usize::from(byte)).copied()
     }
 }

@@ -69,6 +69,10 @@ impl Request {
                 parameters.replica = number(replica)?;
                 (Operation::Change(Change::Restart), name)
             }
+            (ShellOperation::RollBack, revision) => {
+                parameters.revision = number(revision)?;
+                (Operation::Change(Change::RollBack), first)
+            }
             (ShellOperation::Scale, count) => {
                 body = format!(r#"{{"replicas":{}}}"#, count?.parse::<u16>().ok()?).into();
                 (Operation::Change(Change::Scale), first)

@@ -4,6 +4,7 @@ mod changes;
 mod drain;
 mod dry_runs;
 mod migrate;
+mod owners;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -18,23 +19,16 @@ use sched::{Name, explain, status};
 use service::{Effect, ErrorCode, Outcome, RequestId, Response, ServiceError};
 use shell::Record;
 
-use super::logs::Excerpt;
-use super::outbox::{Awaited, Topic};
+use super::outbox::Awaited;
 use super::uploads::Stored;
 use super::{Containers, views};
-use crate::arguments::Parameters;
-use crate::operation::{Operation, Query};
+use crate::operation::{Change, Operation, Query};
 use crate::request::Request;
 pub(super) use dry_runs::DryRuns;
+pub(super) use owners::Inquiry;
 
 const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
 const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
-const NO_REPLICA: ServiceError =
-    ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
-const NO_PREVIOUS: ServiceError = ServiceError::new(
-    ErrorCode::Absent,
-    "no such previous replica: only the last is kept, and restarts on one node share a log",
-);
 const TOO_SMALL: ServiceError = ServiceError::new(
     ErrorCode::Full,
     "this node has too little memory for containers: give it at least 40 MiB ('coterie up --memory')",
@@ -64,8 +58,8 @@ pub(super) enum Pending {
     Migration(migrate::Wait),
     /// The result of a command with an extension, and what to propose if the cluster does not have that.
     Attempt { fallback: Vec<u8>, then: Box<Pending> },
-    /// A replica's log from this other node.
-    Log(NodeId),
+    /// The answer of this other node, which owns a replica.
+    Owner(NodeId),
     /// This read of a block of an image.
     Block(blobs::Id),
 }
@@ -94,13 +88,15 @@ impl Containers {
                     self.snapshots.handle_request(&request, &mut self.runs, may_begin, now)?;
                 self.outbox.respond(id, part);
             }
+            // Only a read tells which revision it means.
+            Operation::Change(Change::RollBack) => self.catch_up(id, request),
             Operation::Change(_) => self.begin_change(id, request)?,
             // A node that has not joined is a special case of draining, which only a read can tell.
             Operation::Drain(_) => {
                 changes::command(&request)?;
                 self.catch_up(id, request);
             }
-            Operation::Query(_) | Operation::Logs | Operation::Migrate => {
+            Operation::Query(_) | Operation::Logs | Operation::Usage | Operation::Migrate => {
                 self.catch_up(id, request)
             }
         }
@@ -206,11 +202,12 @@ impl Containers {
                 let response = self.query(query, request.optional_name()?)?;
                 self.outbox.respond(id, response);
             }
-            Operation::Logs => self.read_log(id, request)?,
+            Operation::Logs | Operation::Usage => self.ask_owner(id, request)?,
             Operation::Migrate => self.request_migration(id, request)?,
             Operation::Drain(_) => {
                 self.answer_drain(id, request, changes::command(request)?, now)?
             }
+            Operation::Change(Change::RollBack) => self.roll_back(id, request.clone())?,
             Operation::Change(_) => self.queue_dry_run(id, request),
             Operation::Status
             | Operation::PutImage
@@ -239,6 +236,9 @@ impl Containers {
             (Query::Explanation, name) => {
                 let found = name.and_then(|name| explain::container(state, name.as_str()));
                 views::explanations::container(&found.ok_or(NO_CONTAINER)?)
+            }
+            (Query::Revisions, name) => {
+                name.and_then(|name| views::revisions::list(state, &name)).ok_or(NO_CONTAINER)?
             }
             (Query::Nodes, _) => views::nodes(state),
             (Query::Images, _) => views::images(state),
@@ -272,42 +272,6 @@ impl Containers {
             Err(error) => Response::Error(ServiceError::of(ErrorCode::Unavailable, error)),
         };
         self.outbox.respond(id, response);
-    }
-
-    fn read_log(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
-        let name = request.name()?;
-        let Parameters { replica: number, from: offset, is_previous, .. } = request.parameters;
-        let container = self.scheduler.state().containers().get(&name).ok_or(NO_CONTAINER)?;
-        let is_meant = |own: u16| number == 0 || u64::from(own) == number;
-        let (node, epoch) = if is_previous {
-            let found = container.failed_replica().or(container.previous);
-            found
-                .filter(|it| is_meant(it.number))
-                .map(|it| (it.node, it.origin))
-                .ok_or(NO_PREVIOUS)?
-        } else {
-            let found = container.replicas.iter().find(|(own, _)| is_meant(**own));
-            found.map(|(_, it)| (it.node, it.origin)).ok_or(NO_REPLICA)?
-        };
-        let question = Excerpt { request: id, epoch, offset, bytes: None };
-        match NodeId::new(node.0).filter(|owner| *owner != self.id) {
-            Some(owner) => {
-                self.pending.insert(id, Pending::Log(owner));
-                self.outbox.send(owner, Topic::Logs, &question.encode());
-            }
-            None => self.outbox.respond(id, self.logs.answer(&question).into_response()),
-        }
-        Ok(())
-    }
-
-    pub(super) fn handle_excerpt(&mut self, from: NodeId, excerpt: Excerpt) {
-        let id = excerpt.request;
-        if excerpt.bytes.is_none() {
-            self.outbox.send(from, Topic::Logs, &self.logs.answer(&excerpt).encode());
-        } else if matches!(self.pending.get(&id), Some(Pending::Log(owner)) if *owner == from) {
-            self.pending.remove(&id);
-            self.outbox.respond(id, excerpt.into_response());
-        }
     }
 }
 

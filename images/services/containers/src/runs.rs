@@ -33,6 +33,12 @@ pub(super) struct RunningReplica {
     pub(super) assignment: Assignment,
     pub(super) process: Process,
     pub(super) check: Check,
+    /// Whether the program counts as unhealthy, whatever its check says.
+    pub(super) is_suspect: bool,
+    /// Whether the program is new in an update, and all of its requests fail.
+    pub(super) has_failed_trial: bool,
+    /// The latest reason for a failed connection that its log has got.
+    pub(super) last_refusal: String,
     /// How much of the program's output was copied to the replica's log.
     pub(super) logged: u64,
     /// The number of the replica's instances that the mesh is still draining.
@@ -71,6 +77,9 @@ impl RunningReplica {
             assignment,
             process,
             check: Check::new(now),
+            is_suspect: false,
+            has_failed_trial: false,
+            last_refusal: String::new(),
             logged: 0,
             draining: 0,
             ending: None,
@@ -149,6 +158,12 @@ impl RunningReplica {
                 (Event::Trapped, format!("trapped: {trap}: {}", limits::explain_stack(limit)))
             }
             Status::Trapped(trap) => (Event::Trapped, format!("trapped: {trap}")),
+            _ if self.has_failed_trial => {
+                return Some((
+                    Event::Trapped,
+                    "killed: it is new, and all of its requests have failed".into(),
+                ));
+            }
             _ => {
                 let count = self.check.fatal_failures(&self.assignment)?;
                 let text =

@@ -55,6 +55,7 @@ impl Containers {
             steps += 1;
             // A fast machine writes megabytes in a slice: too much for the limit, and for a migration.
             run.process.run(fuel, now) == Status::Runnable
+                && !run.process.log().has_many_causes_since(run.logged)
                 && (steps % Slice::SIMULATED_STEPS > 0 || !is_throttled && !run.is_over_memory())
         });
         run.charge(used, run.process.fuel_used() - fuel_before);

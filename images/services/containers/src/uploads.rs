@@ -13,11 +13,11 @@ use bytes::{Buf, Bytes};
 use crypto::Digest;
 use net::http;
 use sched::Name;
-use sched::state::State;
+use sched::state::{Command, State};
 use service::{Effect, ErrorCode, NEXT_PART, RequestId, Response, ServiceError, invalid};
 use wasm::Translator;
 
-use super::outbox::Outbox;
+use super::outbox::{Awaited, Outbox};
 use super::programs;
 use super::slices::STEP_BYTES;
 use crate::request::Request;
@@ -70,6 +70,8 @@ struct Upload {
     waits_until: Option<Instant>,
     /// When the upload tries to write again.
     retry_at: Option<Instant>,
+    /// The oldest image of those that it has last asked the scheduler to release.
+    released: Option<Digest>,
 }
 
 pub(super) struct Uploads {
@@ -202,6 +204,7 @@ impl Uploads {
                     stage,
                     waits_until: None,
                     retry_at: None,
+                    released: None,
                 };
                 self.current.insert(upload).take(part);
             }
@@ -258,6 +261,10 @@ impl Upload {
             let is_full = matches!(written, Err(blobs::Error::Full));
             if is_full && store.digests().any(|digest| !state.images().contains_key(&digest)) {
                 self.waits_until.get_or_insert(now + ROOM_WAIT_MAX);
+            } else if is_full
+                && release_spare(&mut self.released, self.size_bytes, store, state, outbox)
+            {
+                self.waits_until = Some(now + ROOM_WAIT_MAX);
             }
             self.retry_at =
                 self.waits_until.filter(|until| is_full && now < *until).map(|_| now + ROOM_RETRY);
@@ -284,6 +291,33 @@ impl Upload {
         }
         Ok(())
     }
+}
+
+/// Asks the scheduler to release the oldest images of previous revisions on this disk, unless the first of them
+/// is `released` already. Returns whether it has asked.
+///
+/// Their room takes seconds to become free, so it asks for as much again as the upload has so far.
+fn release_spare(
+    released: &mut Option<Digest>,
+    wanted_bytes: usize,
+    store: &Store,
+    state: &State,
+    outbox: &mut Outbox,
+) -> bool {
+    let spare = || state.spare_images().filter(|it| store.digests().any(|own| own == *it));
+    let oldest = spare().next();
+    if oldest.is_none() || core::mem::replace(released, oldest) == oldest {
+        return false;
+    }
+    let mut freed_bytes = 0;
+    for digest in spare() {
+        outbox.propose(Awaited::Nothing, Command::ReleaseImage { digest }.encode());
+        freed_bytes += state.images()[&digest].size_bytes as usize;
+        if freed_bytes >= wanted_bytes {
+            break;
+        }
+    }
+    true
 }
 
 /// The error for an image that fails after so many of its bytes have arrived.

@@ -3,17 +3,18 @@
 pub(super) mod cluster;
 pub(super) mod explanations;
 pub(super) mod placement;
+pub(super) mod revisions;
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use base::Instant;
+use base::{Instant, Timestamp};
 use sched::capacity::Host;
 use sched::resources::{BANDWIDTH, CPU, Load, MEMORY, STORAGE};
-use sched::state::{Former, Holding, State};
+use sched::state::{Exit, Former, Holding, Replica, State};
 use sched::status::ContainerStatus;
-use sched::{Node, NodeKey, ReplicaId};
+use sched::{Epoch, Node, NodeKey, ReplicaId};
 use shell::{Listing, Record, Value};
 use telemetry::Page;
 
@@ -158,6 +159,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("controller", status.is_controller)
         .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
         .with("draining", service.draining_since.is_some())
+        .with("restarting", restarting(service, now))
         .with("cpu_limits", service.runs.allows_pools)
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
@@ -177,6 +179,29 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("replicas", replicas.build())
 }
 
+/// The first containers with a replica that has restarted several times, and has ended by itself recently.
+fn restarting(service: &Containers, now: Instant) -> Value {
+    const RESTARTS_MIN: u32 = 3;
+    const RECENT_SECONDS: u64 = 300;
+    const NAMES_MAX: usize = 8;
+    let unix_seconds = service.origin_unix_nanos.saturating_add(now.as_nanos()) / 1_000_000_000;
+    let keeps_restarting = |it: &Replica| {
+        it.restarts >= RESTARTS_MIN
+            && it.phase.is_active()
+            && it.last_exit.is_some_and(Exit::is_own)
+            && unix_seconds < u64::from(it.last_exit_unix_seconds) + RECENT_SECONDS
+    };
+    let containers = service.scheduler.state().containers().iter();
+    let found = containers.filter(|(_, it)| it.replicas.values().any(|it| keeps_restarting(it)));
+    list(&mut found.take(NAMES_MAX).map(|(name, _)| name.to_string()))
+}
+
+/// What the replica with this first epoch uses. The figures are null while it has no program.
+pub(super) fn usage(origin: Epoch, run: Option<&RunningReplica>) -> Record {
+    let report = Record::default().with("epoch", origin.0);
+    OF_REPLICAS.iter().fold(report, |report, it| report.with(it.column, run.map(it.value)))
+}
+
 pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
     let mut containers = Listing::new(&[
         "name",
@@ -188,6 +213,9 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
         "problem",
         "advice",
         "failed_replica",
+        "runs",
+        "last_run_at",
+        "next_run_at",
     ]);
     let mut replicas = Listing::new(&[
         "replica",
@@ -208,11 +236,18 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
             it.condition.as_str().into(),
             it.ready.into(),
             it.wanted.into(),
-            failing(&it).or(it.pending.map(Value::text)).or(it.failure.map(Value::text)).into(),
+            failing(&it)
+                .or(it.pending.map(Value::text))
+                .or(it.failure.map(Value::text))
+                .or(lost_run(&it))
+                .into(),
             it.shortage.map(Value::text).into(),
             it.failed_replica
                 .map(|failed| Value::text(format_args!("{}/{}", it.name, failed.number)))
                 .into(),
+            it.timetable.map(|it| it.runs).into(),
+            it.timetable.and_then(|it| date(it.last_unix_seconds)).into(),
+            it.timetable.and_then(|it| date(it.next_unix_seconds)).into(),
         ]);
         for (id, replica) in it.replicas {
             replicas.push([
@@ -222,7 +257,7 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
                 replica.phase.as_str().into(),
                 replica.restarts.into(),
                 replica.last_exit.map(Value::text).into(),
-                date(replica.last_exit_unix_seconds.into()).into(),
+                date(replica.last_exit_unix_seconds).into(),
                 (replica.gpus.0 != 0).then(|| Value::text(replica.gpus)).into(),
                 replica.migration.map(|it| it.to.node.0).into(),
             ]);
@@ -241,13 +276,17 @@ fn failing(container: &ContainerStatus) -> Option<Value> {
 }
 
 /// A time as in RFC 3339; `None` for 0.
-fn date(unix_seconds: u64) -> Option<Value> {
-    let (year, month, day) = base::civil_date(unix_seconds / 86_400);
-    let hour = unix_seconds / 3_600 % 24;
-    let minute = unix_seconds / 60 % 60;
-    let second = unix_seconds % 60;
-    let text = format_args!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
-    (unix_seconds > 0).then(|| Value::text(text))
+fn date(unix_seconds: u32) -> Option<Value> {
+    (unix_seconds > 0).then(|| Value::text(Timestamp::from_seconds(unix_seconds.into())))
+}
+
+/// What has gone wrong with the latest run of a schedule, if its replicas do not show it.
+fn lost_run(container: &ContainerStatus) -> Option<Value> {
+    let lost = container.timetable?.lost;
+    let text = format_args!(
+        "the latest run has lost {lost} of its replicas; restart = never does not repeat them"
+    );
+    (lost > 0).then(|| Value::text(text))
 }
 
 pub(super) fn nodes(state: &State) -> Record {

@@ -109,7 +109,11 @@ impl TraceService {
                 return self.effects.push_back(Effect::call(Ticket(0), CollectMetrics));
             }
             (Queue::Logs, Some(logs)) => {
-                let batch = telemetry.tracer.source().batch(&core::mem::take(&mut logs.items));
+                let mut batch = core::mem::take(&mut logs.batches);
+                if !logs.items.is_empty() {
+                    batch
+                        .extend(telemetry.tracer.source().batch(&core::mem::take(&mut logs.items)));
+                }
                 (Signal::Logs, batch, core::mem::take(&mut logs.queued))
             }
             _ => {

@@ -1,6 +1,8 @@
 //! A connection that never blocks. Output that does not fit is queued, and sent during any later wait.
 
+use alloc::format;
 use alloc::rc::Rc;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
@@ -51,11 +53,25 @@ impl Channel {
         Rc::new(channel)
     }
 
-    /// Begins to connect to the service that a host name stands for.
-    pub fn connect(host: &[u8]) -> system::Result<Rc<Channel>> {
+    /// Begins to connect to a service or an outside host; the node decides which one a name stands for. `scheme`
+    /// is `http:`, `https:` or empty.
+    pub fn connect(scheme: &str, host: &[u8], port: u16) -> system::Result<Rc<Channel>> {
         let host = host.strip_suffix(b".").unwrap_or(host).to_ascii_lowercase();
-        let name = host.strip_suffix(b".mesh").or(host.strip_suffix(b".localhost"));
-        let path = [b"net/", name.unwrap_or(&host)].concat();
+        let service = host.strip_suffix(b".mesh").or(host.strip_suffix(b".localhost"));
+        let name = service.unwrap_or(&host);
+        let port = if service.is_some() && scheme != "https:" {
+            String::new()
+        } else {
+            format!(":{port}")
+        };
+        match Channel::open(&[b"net/", scheme.as_bytes(), name, port.as_bytes()].concat()) {
+            // Release 0.3.0 knows only the bare names of services.
+            Err(Errno::NOENT) if scheme != "https:" => Channel::open(&[b"net/", name].concat()),
+            result => result,
+        }
+    }
+
+    fn open(path: &[u8]) -> system::Result<Rc<Channel>> {
         let root = system::ROOT.get().ok_or(Errno::BADF)?;
         let rights = system::rights(true, true);
         let at = address(path.as_ptr());

@@ -17,7 +17,7 @@ pub enum Error {
     ResponseIncomplete = 25,
     ResponseBodySize = 28,
     Protocol = 35,
-    /// For a scheme other than `http`, because this case can say what to do.
+    /// For a scheme other than `http` and `https`, because this case can say what to do.
     Internal = 38,
 }
 
@@ -27,7 +27,7 @@ impl Lower for Error {
     fn store(self, at: u32) {
         (self as u8).store(at);
         // The payloads of these cases are all options.
-        let advice = "only services of the mesh can be reached, without TLS: use http://NAME/";
+        let advice = "the scheme must be http or https";
         matches!(self, Error::Internal).then_some(advice).store(at + Self::ALIGN);
     }
 }

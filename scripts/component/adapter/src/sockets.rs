@@ -1,7 +1,9 @@
 //! `wasi:sockets`. A socket that listens gets the container's listener, whatever its address. Each name
-//! resolves to a made-up address, and connecting to that reaches the service with the name. There is no UDP.
+//! resolves to a made-up address, and connecting to that reaches the service or the outside host with the
+//! name. There is no UDP.
 
 use alloc::rc::Rc;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -179,8 +181,10 @@ impl Socket {
         let IpAddr::V4(ip) = address.ip() else { return Err(Error::RemoteUnreachable) };
         let names = NAMES.get();
         let index = ip.to_bits().wrapping_sub(FIRST_ADDRESS);
-        let name = names.get(index as usize).ok_or(Error::RemoteUnreachable)?;
-        self.enter(State::Connecting(Channel::connect(name)?, address))
+        let literal = ip.to_string().into_bytes();
+        let name = names.get(index as usize).unwrap_or(&literal);
+        require(!ip.is_unspecified() && !ip.is_loopback(), Error::RemoteUnreachable)?;
+        self.enter(State::Connecting(Channel::connect("", name, address.port())?, address))
     }
 
     fn finish_connecting(&self) -> Result<(Own<Input>, Own<Output>)> {

@@ -17,6 +17,7 @@ impl Errno {
     pub const ISDIR: Errno = Errno(31);
     pub const MFILE: Errno = Errno(33);
     pub const NOBUFS: Errno = Errno(42);
+    pub const NOENT: Errno = Errno(44);
     pub const NOTDIR: Errno = Errno(54);
     pub const OVERFLOW: Errno = Errno(61);
     pub const PIPE: Errno = Errno(64);

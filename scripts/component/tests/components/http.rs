@@ -204,8 +204,9 @@ fn failed_requests_have_error_codes() {
     let mut node = start();
     for (path, response, ms, expected) in [
         ("/http/none", "", 0, "ConnectionRefused"),
-        ("/http/..", "", 0, "DestinationNotFound"),
-        ("/https/backend", "", 0, "use http://NAME/"),
+        ("/http/a~b", "", 0, "DestinationNotFound"),
+        ("/https/backend", "", 0, "ConnectionRefused"),
+        ("/https/Silent.example.", "", 1_000, "ConnectionTimeout"),
         ("/http/silent", "", 1_000, "ConnectionTimeout"),
         ("/http/backend", "HTTP/1.1", 60_000, "ConnectionReadTimeout"),
         ("/http/backend", "nonsense\r\n\r\n", 0, "HttpProtocolError"),

@@ -95,11 +95,14 @@ impl Node {
     fn serve(&mut self) {
         while let Some(output) = self.process.poll_output() {
             match output {
-                Output::Open { stream, service: "backend" } => {
+                Output::Open {
+                    stream,
+                    service: "backend" | "http:backend" | "http:backend:80",
+                } => {
                     self.process.streams_mut().handle_connected(stream);
                     self.calls.push(stream);
                 }
-                Output::Open { service: "silent", .. } => {}
+                Output::Open { service: "http:silent:80" | "https:silent.example:443", .. } => {}
                 Output::Open { stream, .. } => self.process.streams_mut().abort(stream),
                 Output::Store { ticket, request } => {
                     self.writes.push(request.clone());

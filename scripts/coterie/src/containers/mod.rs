@@ -18,14 +18,14 @@ mod stacks;
 mod status;
 
 use std::io::{Write, stdout};
-use std::num::NonZeroU16;
+use std::num::{NonZeroU16, NonZeroU32};
 use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context;
 use api::transport::Reply;
 use api::{Cluster, Nodes, client, document, refusal};
-use operations::containers::to_tables;
+use operations::containers::{rows, to_tables};
 use operations::{Target, drain};
 
 use crate::arguments::{Output, parse_name};
@@ -42,7 +42,7 @@ pub(crate) enum Command {
     /// Replaces all settings of an existing container, and shows what that changes. A job that has finished
     /// runs again.
     Run(Box<options::Run>),
-    /// Replace the replicas of a container one by one, or run a finished job again
+    /// Replace the replicas of a container one by one, or run a finished or scheduled job now
     Restart {
         /// The container, or only its replica N
         #[arg(value_name = "NAME[/N]")]
@@ -58,6 +58,27 @@ pub(crate) enum Command {
         /// The number of replicas
         #[arg(value_name = "N")]
         replicas: u16,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Return a container to its previous image and settings, and wait until it runs
+    ///
+    /// The number of replicas stays. During an update, this cancels the update.
+    Rollback {
+        /// The container
+        #[arg(value_parser = parse_name)]
+        name: String,
+        /// A revision that 'history' lists (default: the previous one)
+        #[arg(long, value_name = "REVISION")]
+        to: Option<NonZeroU32>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// List the revisions to which a container can roll back
+    History {
+        /// The container
+        #[arg(value_parser = parse_name)]
+        name: String,
         #[command(flatten)]
         output: Output,
     },
@@ -105,6 +126,13 @@ impl Command {
             Self::Scale { name, replicas, output } => {
                 run::scale(target, &name, replicas, output.is_json)
             }
+            Self::Rollback { name, to, output } => {
+                run::roll_back(target, &name, to, output.is_json)
+            }
+            Self::History { name, output } => {
+                list(&*target.open()?, &format!("/v1/containers/{name}/revisions"), output.is_json)
+                    .map(drop)
+            }
             Self::Ps(output) => list_containers(&*target.open()?, output.is_json),
             Self::Snapshot(command) => snapshot::take(&*target.open()?, &command),
             Self::Migrate(command) => migrate::run(&*target.open()?, &command),
@@ -140,6 +168,11 @@ fn list(cluster: &dyn Cluster, path: &str, is_json: bool) -> anyhow::Result<serd
 fn list_containers(cluster: &dyn Cluster, is_json: bool) -> anyhow::Result<()> {
     let report = list(cluster, "/v1/containers", is_json)?;
     if !is_json {
+        let containers = rows(&report, "containers").iter();
+        let schedules = Vec::from_iter(containers.filter(|row| row["next_run_at"].is_string()));
+        if !schedules.is_empty() {
+            write!(stdout(), "\n{}", to_tables(&serde_json::json!({ "schedules": schedules })))?;
+        }
         pools::suggest_instances(cluster, &report);
     }
     Ok(())

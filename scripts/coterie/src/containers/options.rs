@@ -87,10 +87,16 @@ pub(crate) struct Run {
     /// A secret, which the program reads from /run/secrets/NAME; may be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     secret: Option<Vec<String>>,
+    /// An outside host that the program may reach, such as *.example.com (ports 80 and 443); may be repeated
+    #[arg(long, value_name = "HOST[:PORT]")]
+    allow_host: Option<Vec<String>>,
+    /// Run it as a job at these times in UTC, such as '*/5 * * * *' or @daily
+    #[arg(long, value_name = "CRON")]
+    schedule: Option<String>,
     /// Add the contents of this directory to the image; the program sees them at /
     #[arg(long, value_name = "DIR", value_parser = absolute_path())]
     pub(super) files: Option<PathBuf>,
-    /// always (default), on_failure or never
+    /// always (default), on_failure or never (default with --schedule)
     #[arg(long, value_name = "POLICY")]
     restart: Option<String>,
     /// A replica is healthy while it answers a GET of this path
@@ -124,7 +130,7 @@ pub(crate) struct Run {
     /// An update may stop this many old replicas first (default 0)
     #[arg(long, value_name = "N")]
     unavailable: Option<u16>,
-    /// The port of a listener (default 80); may be repeated
+    /// The port of a listener (default 80, or none with --schedule); may be repeated
     #[arg(long, conflicts_with = "no_port")]
     port: Option<Vec<u16>>,
     /// The program has no listener, and is not registered in the mesh
@@ -160,6 +166,8 @@ impl Run {
             "environment": Value::from_iter(self.env.clone()),
             "user": self.user,
             "secrets": self.secret,
+            "outside_hosts": self.allow_host,
+            "schedule": self.schedule,
             "replicas": self.replicas,
             "instances": self.instances,
             "priority": self.priority,
@@ -205,7 +213,7 @@ impl Run {
 }
 
 /// The settings that errors may mention, and their options.
-const OPTIONS: [(&str, &str); 26] = [
+const OPTIONS: [(&str, &str); 27] = [
     ("resources.cpu_millis", "--cpu"),
     ("resources.cpu_limit_millis", "--cpu-limit"),
     ("resources.memory_bytes", "--memory"),
@@ -230,6 +238,7 @@ const OPTIONS: [(&str, &str); 26] = [
     ("update.surge", "--surge"),
     ("update.unavailable", "--unavailable"),
     ("without_majority", "--without-majority"),
+    ("outside_hosts", "--allow-host"),
     ("environment", "--env"),
     ("ports", "--port"),
 ];

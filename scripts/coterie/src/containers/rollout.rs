@@ -33,6 +33,8 @@ pub(super) enum State {
     Started,
     /// The container serves.
     Running,
+    /// The container waits for the times of its schedule.
+    Scheduled,
 }
 
 enum Step {
@@ -104,6 +106,8 @@ pub(super) struct Rollout {
     /// The revision of the container's update.
     revision: Option<u64>,
     is_new: bool,
+    /// Whether it starts only at the times of a schedule, so that there is nothing to wait for.
+    pub(super) is_scheduled: bool,
     /// The replica that is to start again.
     pub(super) restarted: Option<Restart>,
     /// Without one, it is enough that its replicas start.
@@ -126,6 +130,7 @@ impl Rollout {
             name: name.into(),
             revision: answer["revision"].as_u64(),
             is_new: answer["result"] == "created",
+            is_scheduled: template.schedule.is_some(),
             restarted: None,
             proof: None,
             listens_within: (!template.ports.is_empty()).then(|| Duration::from_secs(seconds)),
@@ -147,6 +152,9 @@ impl Rollout {
     }
 
     fn poll(&mut self, nodes: &mut Nodes<'_>, now: Duration) -> anyhow::Result<Step> {
+        if self.is_scheduled {
+            return Ok(Step::Done(State::Scheduled));
+        }
         let status = Status::fetch(nodes, &self.name)?.context("the container was deleted")?;
         let started = status.started();
         let wanted = status.wanted();

@@ -1,6 +1,7 @@
-//! `run`, `restart` and `scale`: change one container, and wait until it runs.
+//! `run`, `restart`, `scale` and `rollback`: change one container, and wait until it runs.
 
 use std::io::{Write, stdout};
+use std::num::NonZeroU32;
 
 use anyhow::Context;
 use api::transport::Reply;
@@ -48,6 +49,7 @@ pub(super) fn restart(target: &Target, replica: &Replica, is_json: bool) -> anyh
     let mut container = Container::find(cluster, name)?;
     let (status, settings) = container.existing()?;
     let mut rollout = Rollout::new(name, &settings.template, &container.restart(*number)?);
+    rollout.is_scheduled = false;
     let replica = number.map(|number| format!("{name}/{number}"));
     // One that still waits for its image does not count this as a restart.
     let replica = replica.filter(|it| !status.has_phase(it, &["starting"]));
@@ -67,6 +69,26 @@ pub(super) fn scale(target: &Target, name: &str, count: u16, is_json: bool) -> a
         let url = format!("http://{port}/v1/containers/{name}/scale");
         Reply::read(cluster.agent(REPLY_TIMEOUT).post(url).send(&body))
     })?)?;
+    let report = show_change(name, Some(&old), &new, is_json)?;
+    container.conclude(Rollout::new(name, &new.template, &answer), report)
+}
+
+pub(super) fn roll_back(
+    target: &Target,
+    name: &str,
+    revision: Option<NonZeroU32>,
+    is_json: bool,
+) -> anyhow::Result<()> {
+    let cluster = &*target.open()?;
+    let mut container = Container::find(cluster, name)?;
+    let (_, old) = container.existing()?;
+    let mut path = format!("/v1/containers/{name}/rollback");
+    path.extend(revision.map(|revision| format!("?revision={revision}")));
+    // A second request would undo the first.
+    let answer = super::post_once(&container.nodes, &path, REPLY_TIMEOUT).map_err(|error| {
+        anyhow::anyhow!("{error:#}; see '{}'", cluster.command(&format!("history {name}")))
+    })?;
+    let (_, new) = container.existing()?;
     let report = show_change(name, Some(&old), &new, is_json)?;
     container.conclude(Rollout::new(name, &new.template, &answer), report)
 }
@@ -142,7 +164,11 @@ impl<'a> Container<'a> {
             answer["changes"] = report.unwrap_or_default()["changes"].take();
             return show_dry_run(self.cluster, &answer, run.is_json);
         }
-        if let Some(before) = status.filter(|_| answer["revision"].is_null()) {
+        let had_or_has_schedule =
+            old.iter().chain([&wanted]).any(|it| it.template.schedule.is_some());
+        if let Some(before) =
+            status.filter(|_| answer["revision"].is_null() && !had_or_has_schedule)
+        {
             for number in before.reruns(wanted.policy.replicas.into()) {
                 answer = self.restart(number)?;
             }
@@ -204,6 +230,15 @@ impl<'a> Container<'a> {
         }
         let text = match (state, port) {
             (State::Stopped, _) => "has no replicas".into(),
+            (State::Scheduled, _) => {
+                let status =
+                    Status::fetch(&mut self.nodes, name)?.context("the container was deleted")?;
+                let next = status.container()["next_run_at"].as_str().unwrap_or_default();
+                format!(
+                    "runs next at {next}\n\nTry it now: {}",
+                    self.cluster.command(&format!("restart {name}"))
+                )
+            }
             (State::Started, _) => {
                 format!("has started\n\nTry: {}", logs::command(self.cluster, name))
             }

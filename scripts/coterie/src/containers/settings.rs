@@ -37,12 +37,17 @@ pub(super) fn inherit(container: &mut Specification, start: &oci::Start) -> anyh
 /// stay, because their defaults depend on the program.
 pub(super) fn shortest(specification: &Specification) -> Value {
     let mut document = specification.to_json();
-    // The default strategy depends on the groups.
+    // The default strategy depends on the groups, and other defaults on the schedule.
     let placement = json!({ "groups": document["placement"]["groups"] });
-    let defaults = parse(&json!({ "image": "a", "check": {}, "placement": placement }));
+    let schedule = &document["schedule"];
+    let defaults = json!({ "image": "a", "check": {}, "ports": [80], "placement": placement, "schedule": schedule });
+    let defaults = parse(&defaults);
     let mut defaults = defaults.map(|it| it.to_json()).unwrap_or_default();
     defaults["image"] = Value::Null;
     defaults["placement"]["groups"] = json!([]);
+    if defaults["schedule"].take().is_string() {
+        defaults["ports"] = json!([]);
+    }
     for derived in ["memory_bytes", "cpu_millis"] {
         defaults["resources"][derived].take();
     }

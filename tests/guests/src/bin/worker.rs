@@ -73,6 +73,10 @@ fn respond(mut stream: TcpStream, count: &mut u64) -> io::Result<()> {
             *count += 1;
             count.to_string()
         }
+        _ if let Some(word) = path.strip_prefix("/say/") => {
+            println!("WARN {word}");
+            word.into()
+        }
         "/store" => fs::write("/kv/stored", "yes").map_or("refused", |()| "stored").into(),
         _ => env::var("VERSION").unwrap_or_default(),
     };

@@ -162,9 +162,31 @@ def fields(cluster: Cluster, receiver: Receiver) -> None:
         assert message in [decode(name, body) for path, body in receiver.bodies if path.endswith(name)], text
 
 
+def containers(cluster: Cluster, receiver: Receiver) -> None:
+    """A line of a container has its service, its replica, its time, its severity and its request's trace."""
+    cluster.run("run", "target/guests/worker.wasm", "--name", "web")
+    trace_ids = [bytes([number] * 16) for number in range(1, 201)]
+    for trace_id in trace_ids:
+        headers = {"Host": "web", "traceparent": f"00-{trace_id.hex()}-{'1' * 16}-01"}
+        url = f"http://127.0.0.1:{cluster.base + 2001}/say/{trace_id[0]}"
+        requests.get(url, headers=headers, timeout=10).raise_for_status()
+
+    def lines() -> list[Any]:
+        return [it for _, it in receiver.items("logs") if it.body.string_value.startswith("WARN")]
+
+    wait("all lines are exported", lambda: len(lines()) >= len(trace_ids))
+    found = [(it.body.string_value, it.severity_text, it.trace_id) for it in lines()]
+    assert found == [(f"WARN {it[0]}", "WARN", it) for it in trace_ids], found
+    assert all(abs(it.time_unix_nano / 1e9 - time.time()) < 60 for it in lines())
+    batches = [decode("logs", body) for path, body in receiver.bodies if path == "/v1/logs"]
+    resources = [group.resource for batch in batches for group in batch.resource_logs]
+    values = {(it.key, it.value.string_value) for resource in resources for it in resource.attributes}
+    assert values >= {("service.name", "web"), ("service.instance.id", "web/1")}, values
+
+
 def main() -> None:
     cluster, receiver = Cluster(), Receiver()
-    cases = {case.__name__: case for case in [express, instrument, load, outage, fields]}
+    cases = {case.__name__: case for case in [express, instrument, load, outage, fields, containers]}
     cluster.up("--nodes", 1, "--otlp", receiver.url)
     cases[sys.argv[3]](cluster, receiver, *sys.argv[4:])
 

@@ -31,3 +31,9 @@ pub fn outage(world: &mut World) -> Result<()> {
 pub fn fields(world: &mut World) -> Result<()> {
     program(world, "applications", &["fields"])
 }
+
+/// The lines that a container prints.
+pub fn containers(world: &mut World) -> Result<()> {
+    super::require_guests()?;
+    program(world, "applications", &["containers"])
+}

@@ -182,6 +182,7 @@ impl Context<'_> {
             _ if count == 0 => return Ok((0, false)),
             Target::Log => {
                 let bytes = self.gather(vectors, count)?;
+                self.system.log.attribute(self.system.streams.served());
                 self.system.log.write(&bytes, self.system.log_bytes);
             }
             Target::Stream(id) => {

@@ -18,7 +18,7 @@ pub(crate) use image::write_leb128;
 pub(crate) use image::{Device, Image};
 pub use image::{ImageError, append_files};
 pub(crate) use names::Place;
-pub(crate) use paths::{Follow, Location, Path, check_path, is_key, is_service};
+pub(crate) use paths::{ADDRESS_MAX_BYTES, Follow, Location, Path, check_path, is_key, is_service};
 
 use crate::errno::{Errno, require};
 use crate::heap;

@@ -112,6 +112,9 @@ impl Files {
     }
 }
 
+/// The longest name in `/net`: a scheme, a name of the DNS, and a port.
+pub(crate) const ADDRESS_MAX_BYTES: usize = "https:".len() + 253 + ":65535".len();
+
 /// What the rest of a path means in `/kv` or `/net`.
 fn outside(directory: Inode, rest: &[u8]) -> Result<Location<'_>, Errno> {
     match directory {
@@ -132,8 +135,9 @@ pub(crate) fn is_key(key: &[u8]) -> bool {
     !is_relative && key.len() <= KEY_MAX_BYTES && !key.contains(&0)
 }
 
-/// Whether this could be the name of a service. The owner knows which ones exist.
+/// Whether this could be the name of a service, or an address with colons. The owner knows which ones exist.
 pub(crate) fn is_service(name: &[u8]) -> bool {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
-    (1..=MESH_NAME_MAX_BYTES).contains(&name.len()) && name.iter().all(is_plain)
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(byte);
+    let max = if name.contains(&b':') { ADDRESS_MAX_BYTES } else { MESH_NAME_MAX_BYTES };
+    (1..=max).contains(&name.len()) && name.iter().all(is_plain)
 }

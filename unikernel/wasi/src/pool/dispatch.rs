@@ -147,6 +147,7 @@ impl Process {
         if !core::mem::replace(&mut pool.is_holding_up, is_holding_up) && is_holding_up {
             pool.waits += 1;
             if pool.waits == 1 {
+                self.system.log.attribute(None);
                 self.system.note(WAIT_NOTE);
             }
         }

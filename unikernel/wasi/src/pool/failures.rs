@@ -119,6 +119,7 @@ impl Process {
     fn fail_worker(&mut self, index: usize, failure: Failure) {
         let worker = &mut self.workers[index];
         let system = &mut self.system;
+        system.log.attribute(worker.task.assignment.map(|it| it.client));
         system.note(&format!("an instance {}{}", failure.explain(), worker.describe_stack()));
         system.pool.failures += 1;
         let assignment = worker.task.assignment.take();

@@ -171,6 +171,11 @@ impl Process {
         })
     }
 
+    /// How many instances of its pool have failed, unless any has served a request to the end.
+    pub fn failures_without_success(&self) -> u64 {
+        if self.system.pool.typical_bytes == 0 { self.system.pool.failures } else { 0 }
+    }
+
     pub(crate) fn has_pool(&self) -> bool {
         self.system.streams.is_pooled()
     }

@@ -39,6 +39,14 @@ impl Streams {
         self.streams.iter().filter(|it| it.turn == Turn::Asked).map(|it| StreamId(it.id))
     }
 
+    /// Whether a client has sent something that the program has not read, or has left without an answer and
+    /// without the program's noticing.
+    pub fn has_neglected_client(&self) -> bool {
+        let mut clients =
+            self.streams.iter().filter(|it| !it.is_outbound && it.holder != Holder::Nobody);
+        clients.any(|it| !it.input.is_empty() || it.turn == Turn::Asked && it.is_reset)
+    }
+
     /// The client that was [served](Self::served) when the program opened this stream to a service, or wrote
     /// its latest output.
     pub fn cause(&self, id: StreamId) -> Option<StreamId> {

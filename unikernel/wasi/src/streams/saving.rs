@@ -1,12 +1,12 @@
 //! Streams in a snapshot.
 
-use base::limits::{MESH_NAME_MAX_BYTES, WASI_BACKLOG_MAX, WASI_LISTENERS_MAX};
+use base::limits::{WASI_BACKLOG_MAX, WASI_LISTENERS_MAX};
 use wasm::SnapshotError::{Damaged, Inconsistent, TooLarge};
 
 use super::{Holder, Notices, Stream, Streams};
 use crate::config::Limits;
 use crate::descriptors::{Descriptors, Target};
-use crate::files::is_service;
+use crate::files::{ADDRESS_MAX_BYTES, is_service};
 use crate::heap;
 use crate::record::{Loader, Result, Saver, check};
 
@@ -117,7 +117,7 @@ impl Stream {
                 _ => return Err(Damaged),
             },
             is_outbound: l.flag(),
-            service: l.bytes(MESH_NAME_MAX_BYTES, "names"),
+            service: l.bytes(ADDRESS_MAX_BYTES, "names"),
             input: l.bytes(buffer_bytes, "buffers of streams").into(),
             output: l.bytes(buffer_bytes, "buffers of streams").into(),
             has_input_ended: l.flag(),

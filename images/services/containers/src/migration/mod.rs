@@ -274,6 +274,7 @@ impl Containers {
     /// Sends one part, so that other work gets its turn in between.
     pub(super) fn advance_migrations(&mut self, now: Instant) {
         let Containers { migrations, runs, logs, tunnels, outbox, scheduler, .. } = self;
+        let has_stamps = runs.allows_pools;
         let sender = migrations.sender();
         for arrival in migrations.arrivals.iter_mut().filter(|it| it.poll_timeout() <= now) {
             arrival.report(outbox, now);
@@ -285,8 +286,9 @@ impl Containers {
                 && progress == Progress::Going
                 && let Some(run) = runs.touch_epoch(departure.epoch)
             {
-                let save =
-                    |run: &mut RunningReplica| state::save(run, logs, &tunnels.program_ends, now);
+                let save = |run: &mut RunningReplica| {
+                    state::save(run, logs, &tunnels.program_ends, has_stamps, now)
+                };
                 progress = departure.send_part(run, &save, outbox, now);
                 #[cfg(feature = "slicing")]
                 self.slicer.note_part(run);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! state   the length of the process's record (u32) and the record, how much of its output was logged (u64),
-//!         the log, the health check, the program ends
+//!         the log, the health check, the program ends, and from version 11 of the cluster on the log's stamps
 //! ```
 
 use alloc::string::{String, ToString};
@@ -31,15 +31,21 @@ pub(super) fn save(
     run: &mut RunningReplica,
     logs: &Logs,
     program_ends: &ProgramEnds,
+    has_stamps: bool,
     now: Instant,
 ) -> Option<Vec<u8>> {
     let record = run.process.save_state(now).ok()?;
     let mut state = Vec::new();
     let writer = &mut Writer::new(&mut state);
     writer.length_prefixed(&record).u64(run.logged);
-    logs.save(run.assignment.origin, writer);
+    let empty = Log::default();
+    let log = logs.get(run.assignment.origin).unwrap_or(&empty);
+    log.save(writer);
     run.check.save(writer, run.paused_at.unwrap_or(now));
     program_ends.save(run.assignment.epoch, writer, now);
+    if has_stamps {
+        log.save_stamps(writer);
+    }
     Some(state)
 }
 
@@ -51,9 +57,12 @@ pub(super) fn load(restorer: Restorer, state: &[u8], now: Instant) -> Result<Sta
     let process = restorer.finish(record, now).map_err(|error| error.to_string())?;
     let rest = move || {
         let logged = reader.u64()?;
-        let log = Log::read(&mut reader)?;
+        let mut log = Log::read(&mut reader)?;
         let check = Check::read(&mut reader, now)?;
         let program_ends = MovedEnds::read(&mut reader, now)?;
+        if reader.remaining() > 0 {
+            log.read_stamps(&mut reader)?;
+        }
         reader.finish().map(|()| State { process, logged, log, check, program_ends })
     };
     Ok(rest().map_err(malformed)?)

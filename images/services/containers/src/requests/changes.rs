@@ -5,7 +5,7 @@ use sched::state::{Command, Effect};
 use service::{RequestId, ServiceError, invalid};
 use shell::Record;
 
-use super::Pending;
+use super::{Pending, refused};
 use crate::operation::{Change, Drain, Operation};
 use crate::outbox::Awaited;
 use crate::request::Request;
@@ -42,6 +42,9 @@ fn command_of_change(change: Change, request: &Request) -> Result<Command, Servi
                 .map_err(|_| invalid("replicas have numbers up to 65535"))?;
             Command::Restart { name: request.name()?, number: (number > 0).then_some(number) }
         }
+        Change::RollBack => {
+            Command::RollBack { name: request.name()?, revision: revision_of(request)? }
+        }
         Change::DeleteGroup => Command::DeleteGroup { name: request.name()? },
         Change::PutGroup => {
             Command::PutGroup { name: request.name()?, group: Group::parse(body).map_err(invalid)? }
@@ -52,7 +55,31 @@ fn command_of_change(change: Change, request: &Request) -> Result<Command, Servi
     })
 }
 
+fn revision_of(request: &Request) -> Result<u32, ServiceError> {
+    request.parameters.revision.try_into().map_err(|_| invalid("no revision has so high a number"))
+}
+
 impl Containers {
+    /// Finds the revision that a rollback means, and proposes that very one.
+    pub(super) fn roll_back(
+        &mut self,
+        id: RequestId,
+        mut request: Request,
+    ) -> Result<(), ServiceError> {
+        let name = request.name()?;
+        let number = Some(revision_of(&request)?).filter(|it| *it > 0);
+        let target = self.scheduler.state().rollback_target(&name, number).map_err(refused)?;
+        self.identities.check_new(&target.template, &request.caller)?;
+        let revision = target.number;
+        if request.parameters.is_dry_run {
+            request.parameters.revision = revision.into();
+            self.queue_dry_run(id, &request);
+        } else {
+            self.change(id, Command::RollBack { name, revision });
+        }
+        Ok(())
+    }
+
     pub(super) fn change(&mut self, id: RequestId, command: Command) {
         // The last replica does this as well, but there may be none.
         if let Command::DeleteContainer { name } = &command

@@ -100,6 +100,7 @@ fn begin(state: &State, request: &Request, budget_bytes: usize) -> Result<Runnin
         }
         Command::PutContainer { name, .. }
         | Command::Scale { name, .. }
+        | Command::RollBack { name, .. }
         | Command::Restart { name, .. } => (state.clone(), Some(name.clone())),
         _ => (state.clone(), None),
     };

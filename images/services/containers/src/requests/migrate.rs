@@ -6,7 +6,8 @@ use sched::{Epoch, NodeKey, ReplicaId, explain};
 use service::{ErrorCode, RequestId, Response, ServiceError};
 use shell::{Record, Value};
 
-use super::{NO_CONTAINER, NO_REPLICA, Pending};
+use super::owners::NO_REPLICA;
+use super::{NO_CONTAINER, Pending};
 use crate::Containers;
 use crate::arguments::Parameters;
 use crate::migration::preparation_max;

@@ -42,6 +42,10 @@ pub(super) struct Outgoing {
 }
 
 impl RequestSpan {
+    pub(crate) fn context(&self) -> SpanContext {
+        self.span.context
+    }
+
     fn start_call(
         &mut self,
         CallKind { name, attributes }: CallKind,

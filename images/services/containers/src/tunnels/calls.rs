@@ -1,28 +1,33 @@
-//! Opens the connections of programs to services, by asking this node's proxy.
+//! Opens the connections of programs to services and outside hosts, by asking this node's proxy.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use sched::{Epoch, Name};
+use sched::Epoch;
 use service::{Stream, StreamId, Streams};
 use telemetry::{Probe, ProgramCall};
 use trace::SpanContext;
 
 use super::shares::{Permit, Shares};
 use crate::addresses;
+use crate::callees::Callee;
 use crate::ids::ProgramStream;
 use crate::runs::{RunningReplica, RunningReplicas};
 
 const ACCEPTED: &[u8] = b"HTTP/1.1 200";
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
+/// Whether the proxy has accepted a call, or else its reason if it has given one.
+type Answer = Result<(), Option<String>>;
+
 /// A connection of a program that is being opened.
 struct Call {
     epoch: Epoch,
     /// `None` once the program has given up.
     stream: Option<wasi::StreamId>,
-    service: Name,
+    callee: Callee,
     parent: Option<SpanContext>,
     /// The program's port as a client of the proxy, by which the mesh finds the parent.
     port: u16,
@@ -39,6 +44,8 @@ pub(crate) struct Calls {
     calls: Vec<Call>,
     last_port: u16,
     pub(super) shares: Shares,
+    /// Why calls have failed, for the logs of their replicas. They are taken in the same iteration.
+    pub(crate) refusals: Vec<(Epoch, String)>,
     probe: Probe,
 }
 
@@ -52,14 +59,20 @@ pub(super) struct Established {
 
 impl Calls {
     pub(super) fn new(probe: Probe) -> Calls {
-        Calls { calls: Vec::new(), last_port: 0, shares: Shares::default(), probe }
+        Calls {
+            calls: Vec::new(),
+            last_port: 0,
+            shares: Shares::default(),
+            refusals: Vec::new(),
+            probe,
+        }
     }
 
     /// A program wants a stream to a service.
     pub(crate) fn open(
         &mut self,
         ProgramStream { epoch, stream }: ProgramStream,
-        service: Name,
+        callee: Callee,
         parent: Option<SpanContext>,
     ) {
         self.last_port = self.last_port.wrapping_add(1);
@@ -71,7 +84,7 @@ impl Calls {
         self.calls.push(Call {
             epoch,
             stream,
-            service,
+            callee,
             parent,
             port,
             from: None,
@@ -120,12 +133,18 @@ impl Calls {
             let call = &mut self.calls[index];
             call.is_ready = false;
             let run = runs.touch_epoch(call.epoch).filter(|_| call.stream.is_some());
-            let Some(is_accepted) = run.map_or(Some(false), |run| {
+            let Some(answer) = run.map_or(Some(Err(None)), |run| {
                 call.advance(run, streams, &mut self.shares, &self.probe)
             }) else {
                 continue;
             };
-            let Call { epoch, stream, connection, from, permit, .. } = self.calls.remove(index);
+            let Call { epoch, stream, callee, connection, from, permit, .. } =
+                self.calls.remove(index);
+            let is_accepted = answer.is_ok();
+            if let Err(Some(reason)) = answer {
+                self.refusals
+                    .push((epoch, format!("cannot connect to {}: {reason}", callee.host())));
+            }
             let known = &mut self.probe.get().calls;
             let index = known.iter().position(|call| Some(call.from) == from);
             let onward =
@@ -151,20 +170,18 @@ impl Calls {
 }
 
 impl Call {
-    /// Connects to the proxy, or reads its answer. Returns whether the proxy has accepted the call, once that
-    /// is known.
+    /// Connects to the proxy, or reads its answer. Returns that, once it is known.
     fn advance(
         &mut self,
         run: &RunningReplica,
         streams: &mut dyn Streams,
         shares: &mut Shares,
         probe: &Probe,
-    ) -> Option<bool> {
+    ) -> Option<Answer> {
         if let Some(id) = self.connection {
-            return if self.is_closed { Some(false) } else { read_answer(streams.get(id)) };
+            return if self.is_closed { Some(Err(None)) } else { read_answer(streams.get(id)) };
         }
         let ip = *addresses::of(run.assignment.origin, 0).ip();
-        let service = &self.service;
         let from = SocketAddr::from((ip, self.port));
         let room = streams.room();
         // A call takes two of the node's connections: to the proxy, and from there to the instance.
@@ -172,27 +189,32 @@ impl Call {
         self.permit = shares.take(&run.assignment.replica.container, free);
         self.connection =
             self.permit.as_ref().and_then(|_| streams.connect_locally(from, mesh::MESH_PORT));
-        let Some(id) = self.connection else { return Some(false) };
+        let Some(id) = self.connection else { return Some(Err(None)) };
         self.from = Some(from);
         probe.get().calls.push(ProgramCall { from, parent: self.parent, onward: None });
-        // The request fits the smallest buffer, and so does the head of an answer that accepts it.
-        let field = proxy::CALLER_FIELD;
-        let caller = &run.assignment.replica.container;
-        let head =
-            format!("CONNECT {service}:1 HTTP/1.1\r\nHost: {service}\r\n{field}: {caller}\r\n\r\n");
-        streams.get(id).send(head.as_bytes());
+        // The request fits the smallest buffer, and so does the head of its answer.
+        streams.get(id).send(self.callee.request(&run.assignment.replica.container).as_bytes());
         None
     }
 }
 
 /// Reads the answer of the proxy, but nothing behind that.
-fn read_answer(mut stream: Stream<'_>) -> Option<bool> {
-    let mut is_accepted = stream.is_finished().then_some(false);
+fn read_answer(mut stream: Stream<'_>) -> Option<Answer> {
+    let mut answer = stream.is_finished().then_some(Err(None));
     stream.receive(|bytes| {
         let is_refused = !bytes.starts_with(&ACCEPTED[..bytes.len().min(ACCEPTED.len())]);
         let end = bytes.windows(HEAD_END.len()).position(|it| it == HEAD_END);
-        is_accepted = if is_refused { Some(false) } else { end.map(|_| true) };
+        answer = if is_refused { Some(Err(reason_in(bytes))) } else { end.map(|_| Ok(())) };
         end.map_or(0, |end| end + HEAD_END.len())
     });
-    is_accepted
+    answer
+}
+
+fn reason_in(head: &[u8]) -> Option<String> {
+    let head = String::from_utf8_lossy(head);
+    let mut fields =
+        head.lines().take_while(|it| !it.is_empty()).filter_map(|it| it.split_once(": "));
+    fields
+        .find(|(name, _)| name.eq_ignore_ascii_case(proxy::ERROR_FIELD))
+        .map(|(_, text)| text.into())
 }

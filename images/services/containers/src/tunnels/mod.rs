@@ -19,6 +19,7 @@ use sched::{Epoch, Scheduler};
 use service::{Effect, StreamId, Streams};
 use telemetry::Probe;
 
+use super::callees::Callee;
 use super::ids::ProgramStream;
 use super::outbox::{Awaited, Outbox};
 use super::runs::RunningReplicas;
@@ -110,9 +111,9 @@ impl Tunnels {
         self.client_ends.open(id, target, scheduler.state(), now);
     }
 
-    /// Connects a stream that a program has opened to a service.
-    pub(super) fn call(&mut self, stream: ProgramStream, service: sched::Name) {
-        self.calls.open(stream, service, self.program_ends.spans.context_of(stream));
+    /// Connects a stream that a program has opened.
+    pub(super) fn call(&mut self, stream: ProgramStream, callee: Callee) {
+        self.calls.open(stream, callee, self.program_ends.spans.context_of(stream));
     }
 
     pub(super) fn handle_ready(&mut self, id: StreamId) {

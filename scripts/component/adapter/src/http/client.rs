@@ -1,4 +1,4 @@
-//! Outgoing requests. Each has a connection of its own, so that the mesh chooses an instance for each.
+//! Outgoing requests. Each has a connection of its own, to the mesh or to an outside host.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -59,9 +59,6 @@ enum Future {
 }
 
 fn head_of(request: &OutgoingRequest) -> Result<RequestHead, Error> {
-    if request.scheme.take().is_some_and(|it| !it.eq_ignore_ascii_case("http")) {
-        return Err(Error::Internal);
-    }
     let mut head = RequestHead {
         method: request.method.take().unwrap_or_else(|| "GET".into()),
         authority: request.authority.take().ok_or(Error::RequestUriInvalid)?,
@@ -73,6 +70,25 @@ fn head_of(request: &OutgoingRequest) -> Result<RequestHead, Error> {
     }
     head.fields.add("connection", b"close");
     Ok(head)
+}
+
+/// Begins the connection for a request with this scheme and this authority.
+fn connect(scheme: Option<&str>, authority: &str) -> Result<Rc<Channel>, Error> {
+    let (scheme, default_port) = match scheme {
+        Some(it) if it.eq_ignore_ascii_case("https") => ("https:", 443),
+        Some(it) if !it.eq_ignore_ascii_case("http") => return Err(Error::Internal),
+        _ => ("http:", 80),
+    };
+    let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
+    let port = if port.is_empty() {
+        default_port
+    } else {
+        port.parse().or(Err(Error::DestinationNotFound))?
+    };
+    Channel::connect(scheme, host.as_bytes(), port).map_err(|errno| match errno {
+        Errno::MFILE | Errno::NOBUFS => Error::ConnectionLimitReached,
+        _ => Error::DestinationNotFound,
+    })
 }
 
 fn head_writer(head: RequestHead) -> outgoing::HeadWriter {
@@ -88,11 +104,7 @@ fn head_writer(head: RequestHead) -> outgoing::HeadWriter {
 impl Call {
     fn start(request: &OutgoingRequest, options: Rc<Options>) -> Result<Call, Error> {
         let head = head_of(request)?;
-        let host = head.authority.as_bytes().split(|byte| *byte == b':').next().unwrap_or_default();
-        let channel = Channel::connect(host).map_err(|errno| match errno {
-            Errno::MFILE | Errno::NOBUFS => Error::ConnectionLimitReached,
-            _ => Error::DestinationNotFound,
-        })?;
+        let channel = connect(request.scheme.take().as_deref(), &head.authority)?;
         let body = request.body.clone();
         let is_head = head.method == "HEAD";
         body.borrow_mut().attach(channel.clone(), head_writer(head));

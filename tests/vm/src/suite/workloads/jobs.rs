@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, wait};
+use harness::{Cluster, resp, wait};
+use hostkit::clock;
 
 use super::{wait_for_output, worker};
 use crate::suite::migration::WITHIN;
-use crate::suite::{World, require_guests};
+use crate::suite::{NODES, World, require_guests};
 
 /// A job runs once for each command, also if its node is drained. It has links and the usual files.
 pub fn run_again(world: &mut World) -> Result<()> {
@@ -30,6 +31,53 @@ pub fn run_again(world: &mut World) -> Result<()> {
 
     cluster.run(&worker("links", "--no-port --restart never links"))?;
     wait_for_output(cluster, &["logs", "links"], "linked")
+}
+
+/// A job with a schedule starts once for each time, also while the leader fails and after a power failure.
+pub fn follow_schedule(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = &world.boot(&[])?;
+    cluster.write(1, "runs", "")?;
+    let job = |schedule| [&worker("job", "job")[..], &["--schedule", schedule]].concat();
+    cluster.fails(&job("* * *"), &["expected MINUTE"])?;
+    cluster.prints(&job("@yearly"), &["runs next at", "-01-01T00:00:00Z"])?;
+    cluster.prints(&["ps"], &["scheduled", "NEXT RUN AT"])?;
+    cluster.run(&["restart", "job"])?;
+    wait_for_end(cluster, "()")?;
+
+    let started = clock::now();
+    cluster.run(&job("*/2 * * * * *"))?;
+    for _ in 0..2 {
+        wait_for_runs(cluster, 2)?;
+        let leader = cluster.leader(None)?;
+        cluster.control("kill", leader)?;
+        wait::sleep(Duration::from_secs(3))?;
+        cluster.control("start", leader)?;
+    }
+    cluster.control_each("kill", &NODES)?;
+    cluster.up(&[])?;
+    wait_for_runs(cluster, 2)?;
+    cluster.run(&job("@yearly"))?;
+    wait::until("the last run has ended", WITHIN, || {
+        Ok(cluster.container(1, "job")?["containers"][0]["condition"] == "scheduled")
+    })?;
+    let runs = count_runs(cluster)?;
+    let starts =
+        resp::get(&mut cluster.redis(1)?, "runs")?.unwrap_or_default().matches('(').count() as u64;
+    println!("{runs} runs and {starts} starts in {:?}", started.elapsed());
+    // Each of the three failures may have struck between the start of a program and its first write.
+    ensure!((runs - 3..=runs).contains(&starts), "{runs} runs have started {starts} programs");
+    ensure!(runs <= 2 + started.elapsed().as_secs() / 2, "{runs} runs are too many");
+    Ok(())
+}
+
+fn count_runs(cluster: &Cluster) -> Result<u64> {
+    cluster.container(1, "job")?["containers"][0]["runs"].as_u64().context("it has no schedule")
+}
+
+fn wait_for_runs(cluster: &Cluster, further: u64) -> Result<()> {
+    let before = wait::retry("the cluster serves", WITHIN, || count_runs(cluster))?;
+    wait::until("it has run again", WITHIN, || Ok(count_runs(cluster)? >= before + further))
 }
 
 fn drain_its_node(cluster: &Cluster) -> Result<()> {

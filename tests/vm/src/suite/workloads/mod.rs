@@ -2,10 +2,12 @@
 
 pub mod example;
 pub mod files;
+pub mod history;
 pub mod isolation;
 pub mod jobs;
 pub mod languages;
 pub mod layout;
+pub mod output;
 mod pools;
 pub mod registry;
 pub mod spreading;

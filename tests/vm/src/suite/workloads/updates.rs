@@ -1,8 +1,10 @@
 //! Updates that fail, replicas that hang, and the commands that restart and scale a server.
 
+use std::io::Write;
+
 use anyhow::{Context, Result, ensure};
 use harness::traffic::Load;
-use harness::{Cluster, wait};
+use harness::{Cluster, tcp, wait};
 use hostkit::clock;
 
 use super::{expect_answer, wait_for_output, worker};
@@ -66,6 +68,7 @@ pub fn hangs(world: &mut World) -> Result<()> {
     let cluster = &world.boot(&["--nodes", "1"])?;
     cluster.run(&worker("manual", ""))?;
     expect_answer(cluster, "manual", "/hang", "")?;
+    is_not_shown_as_healthy(cluster, "manual")?;
     cluster.run(&["restart", "manual/1"])?;
     expect_restart(cluster, "manual", "restarted on request")?;
 
@@ -75,6 +78,17 @@ pub fn hangs(world: &mut World) -> Result<()> {
         expect_restart(cluster, name, "checks")?;
     }
     Ok(())
+}
+
+/// Without any check, one client that gets no answer is enough.
+fn is_not_shown_as_healthy(cluster: &Cluster, name: &str) -> Result<()> {
+    let phase =
+        || Ok::<_, anyhow::Error>(cluster.container(1, name)?["replicas"][0]["phase"].clone());
+    wait::until("it is healthy while no client waits", WITHIN, || Ok(phase()? == "healthy"))?;
+    let mut client = tcp::connect(cluster.mesh_port(1), WITHIN)?;
+    write!(client, "GET / HTTP/1.1\r\nHost: {name}\r\n\r\n")?;
+    wait::until("it is not healthy", WITHIN, || Ok(phase()? == "running"))?;
+    cluster.prints(&["logs", name], &["does not answer"])
 }
 
 fn expect_restart(cluster: &Cluster, name: &str, reason: &str) -> Result<()> {

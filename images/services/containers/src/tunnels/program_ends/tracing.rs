@@ -3,7 +3,7 @@
 use base::Instant;
 use sched::{Epoch, Name};
 use telemetry::Label;
-use trace::OpenSpan;
+use trace::{OpenSpan, SpanContext};
 use wasi::StreamId;
 
 use super::{Key, ProgramEnds, Stage, traffic_of};
@@ -74,6 +74,17 @@ impl ProgramEnds {
         let key = client.and_then(|stream| self.by_stream.get(&ProgramStream { epoch, stream }));
         let request = key.and_then(|key| self.program_ends.get_mut(key)?.request.as_deref_mut());
         (request.filter(|request| !request.overlaps), &mut self.spans)
+    }
+
+    /// The span of the request that a program serves on the stream `client`.
+    pub(crate) fn request_context(&self, epoch: Epoch, client: StreamId) -> Option<SpanContext> {
+        let key = self.by_stream.get(&ProgramStream { epoch, stream: client })?;
+        self.program_ends
+            .get(key)?
+            .request
+            .as_ref()
+            .filter(|it| !it.overlaps)
+            .map(|it| it.context())
     }
 
     /// A program calls the store for a client.
