@@ -24,5 +24,5 @@ pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPoli
 pub use meshconfig as config;
 pub use service_mesh::{
     Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, REPLICA_CHECK_NETWORK,
-    REPLICA_NETWORK, Request, Resolution, ServiceMesh, callee_of,
+    REPLICA_NETWORK, Request, Resolution, ServiceMesh, callee_for, callee_of,
 };

@@ -28,6 +28,12 @@ impl RouteTable {
     /// # Errors
     /// The first field that is wrong.
     pub fn validate_for(&self, host: &Name) -> Validity {
+        let is_domain = base::host::is_host_name(host.as_str().trim_start_matches("*."));
+        require(
+            !self.public || is_domain && !host.is_label(),
+            "public",
+            "needs a table with a full host name, such as shop.example.com",
+        )?;
         if host.is_label() {
             return Ok(());
         }

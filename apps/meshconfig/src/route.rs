@@ -23,6 +23,10 @@ pub struct RouteTable {
     pub trial: Option<Trial>,
     /// Whether nodes end TLS for the host name, instead of passing it on.
     pub terminate_tls: bool,
+    /// Whether the front door serves the host name to visitors.
+    pub public: bool,
+    /// Whether visitors without TLS are served too, instead of being redirected to HTTPS.
+    pub allow_http: bool,
 }
 
 /// Rules that are tried on some nodes first.

@@ -51,6 +51,8 @@ pub struct TrafficPolicy {
     pub terminate_tls: bool,
     /// Whether nodes reach its instances with mutual TLS. Containers do not need that.
     pub instance_tls: bool,
+    /// If set, nodes reach its instances with ordinary TLS, and their certificates must have this host name.
+    pub tls_server_name: Option<String>,
     /// Who may call it.
     pub callers: Callers,
 }
@@ -78,6 +80,7 @@ impl Default for TrafficPolicy {
             breaker: Breaker::default(),
             terminate_tls: false,
             instance_tls: false,
+            tls_server_name: None,
             callers: Callers::default(),
         }
     }

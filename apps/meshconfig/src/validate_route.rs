@@ -23,6 +23,7 @@ impl RouteTable {
     /// The first field that is wrong.
     pub fn validate(&self) -> Validity {
         validate_rules(&self.rules)?;
+        require(self.public || !self.allow_http, "allow_http", "needs public = true")?;
         self.trial.as_ref().map_or(Ok(()), |trial| nested("trial", trial.validate()))
     }
 

@@ -56,6 +56,19 @@ impl TrafficPolicy {
             "check.grpc",
             "needs the protocol grpc or tcp",
         )?;
+        if let Some(name) = &self.tls_server_name {
+            let is_host = base::Host::parse(name).is_some();
+            require(
+                is_host,
+                "tls_server_name",
+                "must be a host name or an IPv4 address, without a port",
+            )?;
+            require(
+                !self.instance_tls,
+                "tls_server_name",
+                "must not be combined with instance_tls",
+            )?;
+        }
         nested("callers", self.callers.validate())?;
         nested("check", self.check.validate())?;
         nested("breaker", self.breaker.validate())

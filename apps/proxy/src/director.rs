@@ -5,7 +5,9 @@ use core::net::SocketAddr;
 
 use base::{Duration, Instant};
 
-use crate::{Callee, Fields, RequestHead, ResponseHead, StreamId, Termination};
+use crate::{
+    Admission, Call, Callee, Entrance, Fields, RequestHead, ResponseHead, StreamId, Termination,
+};
 
 /// The field in which a [region or a part of the node](crate::Origin) names the caller. It is removed from
 /// all requests.
@@ -18,11 +20,13 @@ pub struct Client {
     pub address: SocketAddr,
     /// The service whose identity it has.
     pub caller: Option<base::Name>,
+    /// How it has come in.
+    pub entrance: Entrance,
 }
 
 impl From<SocketAddr> for Client {
     fn from(address: SocketAddr) -> Client {
-        Client { address, caller: None }
+        Client { address, caller: None, entrance: Entrance::Mesh }
     }
 }
 
@@ -46,6 +50,11 @@ pub trait Director {
     /// How to end a handshake of TLS on this port; by default it is passed on.
     fn termination(&self, _port: u16, _server_name: Option<&str>) -> Option<Termination> {
         None
+    }
+
+    /// Decides what a program gets that says what kind of call it makes.
+    fn admit_call(&mut self, _call: Call<'_>, _client: &Client, _now: Instant) -> Admission {
+        Admission::Tunnel
     }
 
     /// Routes an HTTP request, and may change its head. The proxy has added `Forwarded`, `X-Forwarded-*`
@@ -135,6 +144,11 @@ pub enum PortUse {
     Tcp,
     /// One TCP service, whose clients begin with TLS.
     Tls,
+    /// HTTP from visitors, who are not trusted to say where they come from.
+    FrontDoor {
+        /// Whether they begin with TLS.
+        is_encrypted: bool,
+    },
 }
 
 /// What to do with a request.

@@ -65,6 +65,20 @@ pub(crate) fn add_hop(
     Ok(())
 }
 
+/// Removes what a visitor claims about its way, so that instances can trust what [`add_hop`] says.
+#[cold]
+pub(crate) fn forget_hops(fields: &mut Fields) {
+    // Some servers take an underscore for a dash.
+    let is_claim = |name: &&str| {
+        let name = name.replace('_', "-");
+        name.starts_with("x-forwarded-") || ["forwarded", "x-real-ip"].contains(&name.as_str())
+    };
+    let claims = fields.iter().map(|(name, _)| name).filter(is_claim);
+    for name in Vec::from_iter(claims.map(String::from)) {
+        fields.remove(&name);
+    }
+}
+
 /// Adds this hop to `Via`, in a message that has arrived in `version`.
 pub(crate) fn add_via(fields: &mut Fields, version: Version, pseudonym: &str) {
     let version: &[u8] = match version {

@@ -11,6 +11,7 @@ mod connections;
 mod date;
 mod director;
 mod engine;
+mod entrance;
 mod forwarded;
 mod local;
 mod memory;
@@ -30,6 +31,7 @@ pub use director::{
     Plan, PortUse, Routing, Target, Tenant, Wire,
 };
 pub use engine::{Config, Proxy, Status};
+pub use entrance::{Admission, CALL_FIELD, Call, ERROR_FIELD, Entrance, Program};
 pub use http1::{Fields, RequestHead, ResponseHead};
 pub use network::{Callee, Network, Origin, Room, StreamId, Termination};
 pub use shares::{Resource, Shortage, Usage};

@@ -24,23 +24,25 @@ pub struct Additions {
     /// Further host names and addresses in the certificates of all nodes. Invariant: sorted, and at most 32.
     pub host_names: Vec<String>,
     /// The authorities whose client certificates name users. Invariant: sorted by name.
-    pub client_authorities: Vec<Arc<ClientAuthority>>,
+    pub client_authorities: Vec<Arc<OutsideAuthority>>,
+    /// The authorities that nodes trust for outside servers, beside the public ones. Invariant: sorted by name.
+    pub server_authorities: Vec<Arc<OutsideAuthority>>,
 }
 
-record!(Additions { by_address, host_names, client_authorities });
+record!(Additions { by_address, host_names, client_authorities, server_authorities });
 
-/// An authority outside the cluster. A client certificate from it logs in the user with its common name.
+/// An authority outside the cluster, which vouches for clients or for servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientAuthority {
+pub struct OutsideAuthority {
     /// The name that the owner has given the authority.
     pub name: String,
     /// The certificates, each of which is trusted.
     pub certificates: Vec<Certificate>,
 }
 
-record!(ClientAuthority { name, certificates });
+record!(OutsideAuthority { name, certificates });
 
-impl ClientAuthority {
+impl OutsideAuthority {
     /// The earliest date at which one of the certificates expires, in seconds since 1970.
     pub fn expires(&self) -> u64 {
         self.certificates.iter().filter_map(|it| Some(*it.validity()?.end())).min().unwrap_or(0)

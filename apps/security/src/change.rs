@@ -12,7 +12,7 @@ use crypto::Digest;
 
 use crate::additions::set_listed;
 use crate::{
-    Additions, Anchor, CERTIFICATES_MAX_BYTES, ClientAuthority, Members, Origin, OwnCertificate,
+    Additions, Anchor, CERTIFICATES_MAX_BYTES, Members, Origin, OutsideAuthority, OwnCertificate,
     Resealed, SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
 };
 
@@ -82,7 +82,7 @@ pub enum Action {
     /// Removes what [`Action::AddHostName`] has added.
     DeleteHostName(String),
     /// Creates or replaces an authority for clients.
-    PutClientAuthority(ClientAuthority),
+    PutClientAuthority(OutsideAuthority),
     /// Deletes the authority for clients with this name.
     DeleteClientAuthority(String),
     /// Makes a new token valid beside the present one.
@@ -96,6 +96,10 @@ pub enum Action {
     RetireToken,
     /// Records that a backup is complete. Backups are too frequent for the audit trail.
     BackedUp,
+    /// Creates or replaces an authority for outside servers.
+    PutServerAuthority(OutsideAuthority),
+    /// Deletes the authority for outside servers with this name.
+    DeleteServerAuthority(String),
 }
 
 choice!(Action {
@@ -121,6 +125,8 @@ choice!(Action {
     20 => RotateToken { new, configured },
     21 => RetireToken,
     22 => BackedUp,
+    23 => PutServerAuthority(authority),
+    24 => DeleteServerAuthority(name),
 });
 
 /// Why a command has changed nothing.
@@ -222,6 +228,12 @@ impl State {
             Action::DeleteClientAuthority(name) => {
                 additions.client_authorities.extract_if(.., |it| it.name == *name).count() > 0
             }
+            Action::PutServerAuthority(new) => {
+                put(&mut additions.server_authorities, new, |it| &it.name, CERTIFICATES_MAX_BYTES)?
+            }
+            Action::DeleteServerAuthority(name) => {
+                additions.server_authorities.extract_if(.., |it| it.name == *name).count() > 0
+            }
             Action::Rotate { .. } if authorities.previous.is_some() => false,
             Action::Rotate { origin, domain } => {
                 authorities.domain = Some(*domain);
@@ -282,6 +294,9 @@ impl Action {
             Action::PutClientAuthority(_) | Action::DeleteClientAuthority(_) => {
                 Some("authorities for clients")
             }
+            Action::PutServerAuthority(_) | Action::DeleteServerAuthority(_) => {
+                Some("authorities for servers")
+            }
             Action::RotateToken { .. } | Action::RetireToken => Some("replacing the token"),
             Action::BackedUp => Some("the date of the latest backup"),
             _ => None,
@@ -315,6 +330,8 @@ impl Action {
             Action::DeleteHostName(name) => format!("delete host name {name}"),
             Action::PutClientAuthority(it) => format!("set client authority {}", it.name),
             Action::DeleteClientAuthority(name) => format!("delete client authority {name}"),
+            Action::PutServerAuthority(it) => format!("set server authority {}", it.name),
+            Action::DeleteServerAuthority(name) => format!("delete server authority {name}"),
             Action::Rotate { origin: Origin { key: Some(key), .. }, .. } => {
                 format!("rotate the authority, under the master key {key}")
             }

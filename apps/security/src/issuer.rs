@@ -159,6 +159,12 @@ impl Issuer {
         &self.state.additions.host_names
     }
 
+    /// The certificates of the authorities that the owner trusts for outside servers.
+    pub fn server_anchors(&self) -> Vec<Certificate> {
+        let authorities = &self.state.additions.server_authorities;
+        authorities.iter().flat_map(|it| &it.certificates).cloned().collect()
+    }
+
     /// The SPIFFE name with this path.
     pub fn uri(&self, path: &str) -> String {
         alloc::format!(

@@ -23,7 +23,7 @@ pub const VERSION: u32 = 9;
 /// The version of the cluster that introduced what [`Action::unsupported`] names.
 pub const CERTIFICATES_VERSION: u32 = 11;
 
-pub use additions::{Additions, ClientAuthority};
+pub use additions::{Additions, OutsideAuthority};
 pub use audit::{Anchor, Head, RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
 pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH, Spread};

@@ -243,7 +243,7 @@ fn an_authority_that_is_dropped_revokes_the_requests_of_its_users() {
     assert!(["admin", "default", "bank"].iter().all(|it| state.policy.login_of_name(it).is_none()));
     let put = |all: &[u8]| {
         let certificates = all.iter().map(|it| Certificate(vec![*it])).collect();
-        Action::PutClientAuthority(ClientAuthority { name: "a".into(), certificates })
+        Action::PutClientAuthority(OutsideAuthority { name: "a".into(), certificates })
     };
     for (action, is_honoured) in [
         (put(&[1]), true),

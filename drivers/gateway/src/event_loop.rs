@@ -135,6 +135,8 @@ impl Gateway {
                 poller,
                 outbox,
                 allowed,
+                inward: BTreeSet::new(),
+                exposed: BTreeSet::new(),
                 resolver: None,
                 room: 0,
                 now: Duration::ZERO,
@@ -168,6 +170,7 @@ impl Gateway {
                     Command::Plug(port) => self.plug(port)?,
                     Command::Attach(node) => {
                         self.detach(node.id);
+                        self.shared.inward.extend(node.forwards.iter().map(|it| it.host_port));
                         self.peers.insert(node.id, Peer::new(self.station, node, &self.shared));
                     }
                     Command::Detach(id) => self.detach(id),
@@ -175,7 +178,10 @@ impl Gateway {
                         self.peers.values_mut().for_each(|peer| peer.restrict(&ports));
                         self.shared.allowed = ports;
                     }
-                    Command::Expose(forwards) => self.exposed.set(forwards, &self.shared),
+                    Command::Expose(forwards) => {
+                        self.shared.exposed = forwards.iter().map(|it| it.host_port).collect();
+                        self.exposed.set(forwards, &self.shared);
+                    }
                     Command::Close(port) => {
                         self.peers.values_mut().for_each(|peer| peer.close(port));
                     }

@@ -45,6 +45,12 @@ pub(crate) fn is_arp(frame: &[u8]) -> bool {
     EthernetFrame::new_checked(frame).is_ok_and(|frame| frame.ethertype() == EthernetProtocol::Arp)
 }
 
+/// Whether a node has sent a packet for a container: those have less than the usual hop limit.
+pub(crate) fn is_forwarded(frame: &[u8]) -> bool {
+    let ip = EthernetFrame::new_checked(frame).and_then(|it| Ipv4Packet::new_checked(it.payload()));
+    ip.is_ok_and(|it| it.hop_limit() < 64)
+}
+
 /// The content of a frame between these stations; `None` for all other frames.
 pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Content<'_>> {
     let frame = EthernetFrame::new_checked(frame).ok()?;

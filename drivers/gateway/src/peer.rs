@@ -42,6 +42,10 @@ pub(crate) struct Shared {
     pub(crate) outbox: Outbox,
     /// The ports of the host to which nodes may connect.
     pub(crate) allowed: BTreeSet<u16>,
+    /// The ports of the host that lead to one node each. Containers must not reach them.
+    pub(crate) inward: BTreeSet<u16>,
+    /// The ports of the host that lead to any node. Containers must not reach them either.
+    pub(crate) exposed: BTreeSet<u16>,
     /// The DNS server for their queries.
     pub(crate) resolver: Option<SocketAddr>,
     /// How many more connections the process has descriptors for.
@@ -216,7 +220,12 @@ impl Peer {
         ports: Ports,
         shared: &mut Shared,
     ) -> io::Result<()> {
-        if !shared.allowed.contains(&ports.gateway) || self.outgoing >= OUTGOING_MAX {
+        let port = &ports.gateway;
+        let leads_back = shared.inward.contains(port) || shared.exposed.contains(port);
+        if !shared.allowed.contains(port)
+            || self.outgoing >= OUTGOING_MAX
+            || leads_back && frames::is_forwarded(frame)
+        {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let stack = &mut self.stack;

@@ -10,6 +10,7 @@ mod failures;
 mod http;
 mod identities;
 mod insecure;
+mod outside;
 mod protocol;
 mod redis;
 mod stacks;
@@ -45,6 +46,7 @@ pub(crate) struct Clients {
     stacks: Vec<(Nic, HostStack)>,
     /// Whether the node is on a routed network, where it has only one NIC.
     is_routed: bool,
+    surroundings: outside::Surroundings,
     /// The ports of services.
     listeners: Vec<(u16, &'static Definition)>,
     connections: BTreeMap<ConnectionKey, Client>,
@@ -108,6 +110,7 @@ impl Clients {
             is_held: false,
             stacks,
             is_routed: settings.network.is_some(),
+            surroundings: outside::Surroundings::new(settings),
             listeners: Vec::new(),
             connections: BTreeMap::new(),
             outgoing: 0,

@@ -1,5 +1,7 @@
 //! The list of services. No other file of the node names one that has a crate of its own.
 
+#[cfg(test)]
+pub(crate) mod bridge;
 pub(crate) mod cluster;
 #[cfg(any(test, feature = "example"))]
 mod echo;
@@ -28,6 +30,8 @@ pub(crate) const SERVICES: &[&Definition] = &[
     &visits::DEFINITION,
     #[cfg(any(test, feature = "example"))]
     &echo::DEFINITION,
+    #[cfg(test)]
+    &bridge::DEFINITION,
 ];
 
 /// A request whose user has its permission.

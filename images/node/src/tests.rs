@@ -1,6 +1,7 @@
 //! Tests of whole nodes, through their ports.
 
 mod admission;
+mod calls;
 mod containers;
 mod failover;
 mod founding;

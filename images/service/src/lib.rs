@@ -62,7 +62,7 @@ pub use start::{
     BootDisk, ImageSlot, Machine, MachineArea, MemorySizes, Start, Started, Stop, Volume,
 };
 pub use state_machine::{MachineDefinition, Position, SECURITY_MACHINE, StateMachine};
-pub use stream::{Callee, Capacity, Carrier, ClientHello, Peer, Stream, Streams};
+pub use stream::{Callee, Capacity, Carrier, ClientHello, OutsideError, Peer, Stream, Streams};
 pub use stream_id::{Nic, StreamId, StreamNews};
 pub use ticket::Ticket;
 

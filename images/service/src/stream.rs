@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{SocketAddr, SocketAddrV4};
 
 use net::host::HostStack;
 use telemetry::Label;
@@ -24,13 +24,28 @@ pub struct Capacity {
     pub incoming_max: usize,
 }
 
-/// A server that must prove who it is, and gets this node's identity as a proxy.
+/// A server that must prove who it is. Services and regions get this node's identity as a proxy.
 #[derive(Clone, Debug)]
 pub enum Callee {
     /// An instance with the identity of this service.
     Service(base::Name),
     /// A node with this host name under one of these authorities.
     Region(&'static str, Vec<Certificate>),
+    /// A server with this host name or address, under a public authority or one that the owner has added.
+    Host(String),
+}
+
+/// Why there is no connection to an outside host.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OutsideError {
+    /// The address leads to a node of this cluster.
+    Cluster,
+    /// The node has no way to the address.
+    NoRoute,
+    /// The node was started without its link key, and so has no TLS.
+    NoKey,
+    /// The node has no room for the connection at the moment.
+    Full,
 }
 
 /// A handshake of TLS that a client has begun.
@@ -44,6 +59,8 @@ pub struct ClientHello {
     pub protocols: &'static [&'static str],
     /// The authorities of the regions that the client may belong to.
     pub regions: Arc<[Certificate]>,
+    /// Whether the client is a visitor, who is not asked for a certificate.
+    pub is_public: bool,
 }
 
 /// Who a client with TLS is.
@@ -86,6 +103,19 @@ pub trait Streams {
         callee: &Callee,
         protocols: &'static [&'static str],
     ) -> Option<StreamId>;
+
+    /// Opens a connection for somebody who must not reach the nodes of the cluster. `host` is the name that has
+    /// led to the address. With `is_encrypted`, the server must prove that it has the name. See also
+    /// [`Streams::connect_encrypted`].
+    ///
+    /// # Errors
+    /// Why there is no connection.
+    fn connect_outside(
+        &mut self,
+        host: &str,
+        to: SocketAddrV4,
+        is_encrypted: bool,
+    ) -> Result<StreamId, OutsideError>;
 
     /// Puts TLS on a connection of a client. It must not be used until its [peer](Streams::peer) is known.
     fn accept_encrypted(&mut self, id: StreamId, client_hello: ClientHello);

@@ -12,7 +12,7 @@ use core::time::Duration;
 use crypto::Digest;
 use rustls::CertificateError;
 use rustls::pki_types::{
-    AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, UnixTime,
 };
 use spin::Mutex;
 use webpki::{EndEntityCert, KeyUsage};
@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 /// What an authority says about a peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Voucher {
-    /// The fingerprint of the authority's certificate.
+    /// The fingerprint of the authority's certificate, or of its key if the authority is built in.
     pub authority: Digest,
     /// The common name in the peer's certificate, if that has exactly one of a legal length.
     pub name: Option<String>,
@@ -51,6 +51,8 @@ pub(crate) type Verdict = Result<Voucher, CertificateError>;
 pub(crate) struct ChainCheck {
     /// The certificates of the trusted authorities, in lists that many connections share.
     anchors: Vec<Arc<[Certificate]>>,
+    /// Further authorities, which are built in.
+    built_in: &'static [TrustAnchor<'static>],
     pub(crate) purpose: Purpose,
     /// `None` if any date will do.
     unix_seconds: Option<u64>,
@@ -79,7 +81,13 @@ impl ChainCheck {
         purpose: Purpose,
         unix_seconds: u64,
     ) -> ChainCheck {
-        ChainCheck { anchors, purpose, unix_seconds: Some(unix_seconds), verified: Vec::new() }
+        let unix_seconds = Some(unix_seconds);
+        ChainCheck { anchors, built_in: &[], purpose, unix_seconds, verified: Vec::new() }
+    }
+
+    /// This check with the authorities that browsers trust, in addition.
+    pub(crate) fn with_public_authorities(self) -> ChainCheck {
+        ChainCheck { built_in: webpki_roots::TLS_SERVER_ROOTS, ..self }
     }
 
     /// This check at the date from which the first certificate of the chain is valid.
@@ -130,10 +138,11 @@ impl ChainCheck {
         let leaf = EndEntityCert::try_from(leaf)?;
         let all =
             Vec::from_iter(self.anchors.iter().flat_map(|it| it.iter().map(Certificate::der)));
-        let (files, anchors): (Vec<_>, Vec<_>) = all
+        let (files, mut anchors): (Vec<_>, Vec<_>) = all
             .iter()
             .filter_map(|der| Some((der, webpki::anchor_from_trusted_cert(der).ok()?)))
             .unzip();
+        anchors.extend_from_slice(self.built_in);
         let time = UnixTime::since_unix_epoch(Duration::from_secs(unix_seconds.unwrap_or(0)));
         let usage = match self.purpose {
             Purpose::Server => KeyUsage::server_auth(),
@@ -142,10 +151,11 @@ impl ChainCheck {
         let path =
             leaf.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None)?;
         let place = anchors.iter().position(|it| it == path.anchor());
-        Ok(Voucher {
-            authority: Digest::of(files[place.ok_or(webpki::Error::UnknownIssuer)?]),
-            name,
-        })
+        let authority = match files.get(place.ok_or(webpki::Error::UnknownIssuer)?) {
+            Some(certificate) => Digest::of(certificate),
+            None => Digest::of(&path.anchor().subject_public_key_info),
+        };
+        Ok(Voucher { authority, name })
     }
 }
 
@@ -212,6 +222,20 @@ mod tests {
         ([leaf].into_iter().chain(issuers).collect(), all[0].certificate())
     }
 
+    fn with_issuer(certificate: &Certificate, issuer: &[u8]) -> Certificate {
+        use der::{Decode, Encode, Tag, asn1::AnyRef};
+        let sequence = |bytes: &[u8]| AnyRef::new(Tag::Sequence, bytes).unwrap().to_der().unwrap();
+        let replace = |whole: &[u8], place: usize, new: Vec<u8>| {
+            let whole = AnyRef::from_der(whole).unwrap();
+            let parts = (0..).map_while(|index| crate::certificate::element(whole, index));
+            let mut parts = Vec::from_iter(parts.map(|it| it.to_der().unwrap()));
+            let old = core::mem::replace(&mut parts[place], new);
+            (sequence(&parts.concat()), old)
+        };
+        let (_, signed) = replace(&certificate.0, 0, Vec::new());
+        Certificate(replace(&certificate.0, 0, replace(&signed, 3, sequence(issuer)).0).0)
+    }
+
     /// The number of steps, and whether the root vouches.
     fn check(chain: &[Certificate], root: &Certificate) -> (usize, bool) {
         let mut check = ChainCheck::new(vec![[root.clone()].into()], Purpose::Client, NOW);
@@ -231,6 +255,18 @@ mod tests {
                 assert_eq!(check(&forged, &root), (chain.len() - place, false));
             }
         }
+    }
+
+    #[test]
+    fn public_authorities_vouch_only_where_they_are_asked_to() {
+        let (mut chain, root) = chain(0);
+        let private = ChainCheck::new(vec![[root].into()], Purpose::Server, NOW);
+        let public = private.clone().with_public_authorities();
+        assert!(public.built_in.len() > 100 && public.clone().finish(&chain).is_ok());
+        // The certificate names a public root as its issuer, but lacks that root's signature.
+        chain[0] = with_issuer(&chain[0], &public.built_in[0].subject);
+        assert_eq!(private.clone().finish(&chain), Err(CertificateError::UnknownIssuer));
+        assert_eq!(public.clone().finish(&chain), Err(CertificateError::BadSignature));
     }
 
     #[test]

@@ -28,6 +28,8 @@ mod tag {
 
     /// `TBSCertificate.version`.
     pub(super) const VERSION: u8 = 0xa0;
+    /// `CertificationRequestInfo.attributes`.
+    pub(super) const ATTRIBUTES: u8 = 0xa0;
     /// `TBSCertificate.extensions`.
     pub(super) const EXTENSIONS: u8 = 0xa3;
     /// `AuthorityKeyIdentifier.keyIdentifier`.
@@ -51,6 +53,7 @@ pub(crate) mod oid {
     pub(crate) const BASIC_CONSTRAINTS: Oid = Oid::new_unwrap("2.5.29.19");
     pub(super) const AUTHORITY_KEY_IDENTIFIER: Oid = Oid::new_unwrap("2.5.29.35");
     pub(super) const EXTENDED_KEY_USAGE: Oid = Oid::new_unwrap("2.5.29.37");
+    pub(super) const EXTENSION_REQUEST: Oid = Oid::new_unwrap("1.2.840.113549.1.9.14");
     pub(super) const SERVER_AUTHENTICATION: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.3.1");
     pub(super) const CLIENT_AUTHENTICATION: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.3.2");
 }
@@ -157,6 +160,19 @@ impl Certificate {
     pub fn of_user(key: &Key) -> Certificate {
         let issuer = Authority { name: USER_NAME.into(), key: key.clone() };
         issuer.sign(USER_NAME, key, &ALWAYS, &leaf_extensions())
+    }
+}
+
+impl Key {
+    /// Asks an authority to certify this key for these names (RFC 2986). Returns the request in DER.
+    pub fn signing_request(&self, names: &[Name]) -> Vec<u8> {
+        let extensions = tagged(tag::SET, &[&sequence(&[&alternative_names(names)])]);
+        let attribute = sequence(&[&object_identifier(oid::EXTENSION_REQUEST), &extensions]);
+        let (version, subject) = (tagged(tag::INTEGER, &[&[0]]), sequence(&[]));
+        let attributes = tagged(tag::ATTRIBUTES, &[&attribute]);
+        let to_be_signed = sequence(&[&version, &subject, &public_key_info(self), &attributes]);
+        let algorithm = sequence(&[self.signature_id().as_ref()]);
+        sequence(&[&to_be_signed, &algorithm, &bit_string(&self.signature(&to_be_signed))])
     }
 }
 

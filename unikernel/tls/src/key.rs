@@ -148,6 +148,20 @@ impl Key {
         }
     }
 
+    /// The coordinates of the public key, which JSON Web Keys have (RFC 7518, section 6.2.1).
+    pub fn coordinates(&self) -> [Vec<u8>; 2] {
+        let point = &self.public()[1..];
+        let (x, y) = point.split_at(point.len() / 2);
+        [x.into(), y.into()]
+    }
+
+    /// Signs a message for a JSON Web Signature with `ES256`. Returns `None` unless the key is of P-256.
+    pub fn sign_es256(&self, message: &[u8]) -> Option<Vec<u8>> {
+        let Curve::P256(key) = &self.0 else { return None };
+        let signature: p256::ecdsa::Signature = key.sign(message);
+        Some(signature.to_bytes().to_vec())
+    }
+
     /// Signs a message, and returns the signature in DER.
     pub(crate) fn signature(&self, message: &[u8]) -> Vec<u8> {
         match &self.0 {

@@ -53,6 +53,29 @@ impl Error {
         matches!(self.0, rustls::Error::InvalidCertificate(Expired | NotValidYet))
     }
 
+    /// Why a handshake with a server has failed, for somebody who does not run that server.
+    pub fn for_client(&self) -> &'static str {
+        use rustls::CertificateError::{NotValidForName, UnknownIssuer};
+        use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+        match &self.0 {
+            _ if self.is_wrong_date() => {
+                "the server's certificate has expired or is not valid yet; check the cluster's date"
+            }
+            InvalidCertificate(UnknownIssuer) => {
+                "the server's certificate is not trusted; add its authority with 'coterie server-ca set'"
+            }
+            InvalidCertificate(NotValidForName) => "the server's certificate is for another name",
+            InvalidCertificate(_) => {
+                "the server's certificate has a wrong signature, an unsupported key or another purpose"
+            }
+            AlertReceived(_) | PeerIncompatible(_) => {
+                "the server refuses the handshake; it must know the name, and take TLS 1.2 or 1.3 with \
+                 X25519 or P-256, and AES-128-GCM or ChaCha20"
+            }
+            _ => "the server does not speak TLS on this port",
+        }
+    }
+
     /// What the usual causes mean, of which rustls only gives the names.
     fn advice(&self) -> &'static str {
         use rustls::AlertDescription as Alert;

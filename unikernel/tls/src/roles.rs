@@ -11,7 +11,7 @@ use rustls::client::{ResolvesClientCert, Resumption, UnbufferedClientConnection}
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, ResolvesServerCert, UnbufferedServerConnection};
+use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert, UnbufferedServerConnection};
 use rustls::sign::CertifiedKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig,
@@ -89,9 +89,6 @@ impl Server {
     /// stands for clients that ask for no name, as those do that connect to an address. The server agrees on
     /// the first of the `protocols` that the client offers (ALPN). The server tells clients that it takes the
     /// certificates of users, and certificates from the `issuers`.
-    ///
-    /// # Panics
-    /// Never: the provider has suites for both versions.
     pub fn new(
         identity: Identity,
         hosts: Vec<(String, Identity)>,
@@ -103,12 +100,27 @@ impl Server {
             let anchor = webpki::anchor_from_trusted_cert(&der);
             names.extend(anchor.map(|it| DistinguishedName::in_sequence(&it.subject)));
         }
+        let verifier = Arc::new(AnyClient { issuers: names });
+        Server::with(IdentityByHost { hosts, fallback: identity }, protocols, verifier)
+    }
+
+    /// A server for the public, which asks no client for a certificate.
+    pub fn public(identity: Identity, protocols: &[&str]) -> Server {
+        let identities = IdentityByHost { hosts: Vec::new(), fallback: identity };
+        Server::with(identities, protocols, Arc::new(NoClientAuth))
+    }
+
+    fn with(
+        identities: IdentityByHost,
+        protocols: &[&str],
+        verifier: Arc<dyn ClientCertVerifier>,
+    ) -> Server {
         let mut config =
             ServerConfig::builder_with_details(provider().into(), Arc::new(Environment))
                 .with_safe_default_protocol_versions()
                 .expect("there are suites")
-                .with_client_cert_verifier(Arc::new(AnyClient { issuers: names }))
-                .with_cert_resolver(Arc::new(IdentityByHost { hosts, fallback: identity }));
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(Arc::new(identities));
         config.alpn_protocols = protocols.iter().map(|it| it.as_bytes().into()).collect();
         config.ignore_client_order = true;
         config.enable_secret_extraction = true;
@@ -174,22 +186,50 @@ impl Client {
         self.connect_with(provider(), server, None, random)
     }
 
+    /// Like [`Client::connect`], but also trusts the authorities that browsers trust.
+    ///
+    /// # Errors
+    /// If the host name is invalid.
+    pub fn connect_public(
+        &self,
+        server: Expected,
+        unix_seconds: u64,
+        random: Random,
+    ) -> Result<Session, Error> {
+        self.begin(
+            provider(),
+            server,
+            self.check_at(unix_seconds).with_public_authorities(),
+            random,
+        )
+    }
+
     /// Like [`Client::connect`], but offers only the algorithms of `provider`.
     pub(crate) fn connect_with(
         &self,
         provider: CryptoProvider,
         server: Expected,
         unix_seconds: Option<u64>,
+        random: Random,
+    ) -> Result<Session, Error> {
+        let check =
+            unix_seconds.map_or_else(|| self.check_at(0).at_any_date(), |it| self.check_at(it));
+        self.begin(provider, server, check, random)
+    }
+
+    fn check_at(&self, unix_seconds: u64) -> ChainCheck {
+        ChainCheck::new([self.anchors[..].into()].into(), Purpose::Server, unix_seconds)
+    }
+
+    fn begin(
+        &self,
+        provider: CryptoProvider,
+        server: Expected,
+        check: ChainCheck,
         mut random: Random,
     ) -> Result<Session, Error> {
         let name = ServerName::try_from(server.host)
             .map_err(|_| Error(rustls::Error::UnsupportedNameType))?;
-        let check = ChainCheck::new(
-            [self.anchors[..].into()].into(),
-            Purpose::Server,
-            unix_seconds.unwrap_or(0),
-        );
-        let check = if unix_seconds.is_some() { check } else { check.at_any_date() };
         let trust = Trust { check: check.clone(), uri: server.uri };
         let builder = ClientConfig::builder_with_details(provider.into(), Arc::new(Environment))
             .with_safe_default_protocol_versions()

@@ -17,17 +17,20 @@ pub(super) enum Extension {
     ServiceLimit = 2,
     GrpcCheck = 3,
     RuleTimeout = 4,
-    /// It is later than the others.
+    /// It is later than the others above.
     Identity = 5,
+    /// Release 0.3.0 does not have it either.
+    Outside = 6,
 }
 
-const DESCRIPTIONS: [&str; 6] = [
+const DESCRIPTIONS: [&str; 7] = [
     "full host names",
     "DNS names as addresses",
     "these timeouts and limits of a service",
     "gRPC health checks",
     "a rule that sets a timeout to its default, or idle_timeout_ms to 0",
     "TLS and rules for callers in the mesh",
+    "public route tables and tls_server_name",
 ];
 
 /// What an encoded command uses that release 0.2.0 does not have, if anything.
@@ -36,12 +39,30 @@ pub fn extension_of(command: &[u8]) -> Option<&'static str> {
     DESCRIPTIONS.get(usize::from(number)).copied()
 }
 
-/// Whether an encoded command uses TLS or rules for callers, which are the latest extensions.
+/// Whether an encoded command uses TLS or rules for callers.
 pub fn has_identity(command: &[u8]) -> bool {
     command.starts_with(&[MARK, Extension::Identity as u8])
 }
 
+/// Whether an encoded command has settings for the world outside the cluster, which are the latest extensions.
+pub fn faces_outside(command: &[u8]) -> bool {
+    command.starts_with(&[MARK, Extension::Outside as u8])
+}
+
 impl Command {
+    fn faces_outside(&self) -> bool {
+        let of_policy = |it: &TrafficPolicy| it.tls_server_name.is_some();
+        match self {
+            Command::PutService { policy, .. } => of_policy(policy),
+            Command::PutRoute { table, .. } => table.public,
+            Command::ApplyManifest { manifest, .. } => {
+                manifest.services.values().any(of_policy)
+                    || manifest.routes.values().any(|it| it.public)
+            }
+            _ => false,
+        }
+    }
+
     fn has_identity(&self) -> bool {
         let of_policy =
             |it: &TrafficPolicy| it.terminate_tls || it.instance_tls || !it.callers.is_empty();
@@ -61,6 +82,7 @@ impl Command {
     /// The first extension that it uses.
     pub(super) fn extension(&self) -> Option<Extension> {
         match self {
+            _ if self.faces_outside() => Some(Extension::Outside),
             _ if self.has_identity() => Some(Extension::Identity),
             Command::PutService { policy, .. } => of_policy(policy),
             Command::PutInstance { instance, .. } => of_instance(instance),

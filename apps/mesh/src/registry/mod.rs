@@ -24,7 +24,7 @@ mod usage;
 pub use command::{Command, Prune};
 pub use diff::{Action, Change, Difference, FieldChange, Kind};
 pub use entry::{LeaseId, Route, Service};
-pub use extensions::{extension_of, has_identity};
+pub use extensions::{extension_of, faces_outside, has_identity};
 pub use leases::{LeaseOutput, Leases, Renewal};
 pub use outcome::{Applied, Effect, Refusal, RefusalKind, decode_result, encode_result};
 pub use removals::{Drain, RemovalOutput, Removals, Stragglers, TooManyRemovals, Verdict};

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod describing;
+mod entrances;
 mod plans;
 mod regions;
 
@@ -12,7 +13,7 @@ use alloc::vec::Vec;
 use base::Instant;
 use base::limits::{MESH_SPILLED_ATTEMPTS_MAX, MESH_TRIED_MAX};
 use proxy::{
-    AttemptKind, AttemptOutcome, Client, Director, Failure, Fields, LocalResponse, Outcome, Plan,
+    AttemptKind, AttemptOutcome, Client, Director, Entrance, Failure, LocalResponse, Outcome, Plan,
     PortUse, RequestHead, ResponseHead, Routing, Target, Wire,
 };
 
@@ -100,22 +101,19 @@ pub(super) fn wire_of(protocol: Option<Protocol>) -> Wire {
     if protocol == Some(Protocol::Http2) { Wire::Http2 } else { Wire::Http1 }
 }
 
-fn no_route(text: String) -> (Request, Routing<Request>) {
-    let response = LocalResponse {
-        status: 404,
-        fields: Fields::default(),
-        text,
-        failure: Some(Failure::NoRoute),
-    };
+/// A response that belongs to no host.
+fn answered(response: LocalResponse) -> (Request, Routing<Request>) {
     (Request(Purpose::Answered(None, None)), Routing::Respond(response))
 }
 
-fn unknown_yet(name: &str) -> (Request, Routing<Request>) {
-    let text = format!(
+fn no_route(text: String) -> (Request, Routing<Request>) {
+    answered(Failure::NoRoute.saying(text))
+}
+
+fn not_known_yet(name: &str) -> String {
+    format!(
         "this node does not know '{name}', but has not reached a majority since it started; try another node"
-    );
-    let response = LocalResponse { text, ..Failure::NoInstance.into() };
-    (Request(Purpose::Answered(None, None)), Routing::Respond(response))
+    )
 }
 
 impl ServiceMesh {
@@ -230,7 +228,9 @@ impl ServiceMesh {
                             as in 'Host: orders' or http://orders.localhost:PORT/";
         let full = routing::full_host_name(&head.authority);
         self.route_summary(head, now).unwrap_or_else(|| match label.or(full.as_deref()) {
-            Some(name) if self.is_stale => unknown_yet(name),
+            Some(name) if self.is_stale => {
+                answered(Failure::NoInstance.saying(not_known_yet(name)))
+            }
             Some(name) if label.is_some() => {
                 no_route(format!("there is no service '{name}'; {LISTED}"))
             }
@@ -299,6 +299,9 @@ impl Director for ServiceMesh {
     ) -> (Request, Routing<Request>) {
         // Even a region that does not know the sender must keep its token from instances.
         let marker = Marker::take(head);
+        if !matches!(client.entrance, Entrance::Mesh) {
+            return self.route_entered(head, client, now);
+        }
         let label = routing::host_name(&head.authority);
         let label = label.as_deref();
         let is_marked = marker.is_some();

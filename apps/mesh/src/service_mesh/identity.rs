@@ -8,7 +8,7 @@ use xxhash_rust::xxh64::xxh64;
 
 use super::hosts::Slot;
 use super::{MESH_PORT, ServiceMesh};
-use crate::config::{Address, Name};
+use crate::config::{Address, Name, TrafficPolicy};
 use crate::federation::SUMMARY_HOST;
 use crate::routing;
 
@@ -24,7 +24,16 @@ pub fn callee_of(text: &str) -> Callee {
     Callee(NonZeroU32::new(xxh64(text.as_bytes(), 0) as u32).unwrap_or(NonZeroU32::MIN))
 }
 
-/// Who the instance at this address must be, if its service has `instance_tls`. Containers need no TLS.
+/// Who the instances of a service must be, if they are reached with TLS.
+pub fn callee_for(service: &Name, policy: &TrafficPolicy) -> Option<Callee> {
+    match &policy.tls_server_name {
+        // No service has this character in its name.
+        Some(name) => Some(callee_of(&format!("@{name}"))),
+        None => policy.instance_tls.then(|| callee_of(service.as_str())),
+    }
+}
+
+/// Who the instance at this address must be, if its service uses TLS. Containers need no TLS.
 #[inline]
 pub(super) fn callee_at(callee: Option<Callee>, address: Address) -> Option<Callee> {
     callee.filter(|_| address.socket().ip().octets()[0] != REPLICA_NETWORK)

@@ -40,7 +40,7 @@ pub use directing::{Attempt, Request};
 pub use explain::Explained;
 pub use hosts::Host;
 use hosts::Hosts;
-pub use identity::{REPLICA_CHECK_NETWORK, REPLICA_NETWORK, callee_of};
+pub use identity::{REPLICA_CHECK_NETWORK, REPLICA_NETWORK, callee_for, callee_of};
 pub use output::{Event, Output};
 pub use resolutions::Resolution;
 use resolutions::Resolutions;

@@ -1,7 +1,7 @@
 //! Turns the detector's probes into requests of the proxy, and their outcomes into results.
 
 use alloc::boxed::Box;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant};
@@ -106,7 +106,7 @@ impl Request {
 }
 
 /// The request of a check, unless it only connects.
-fn head_of(check: &HealthCheck, service: &Name) -> Option<RequestHead> {
+fn head_of(check: &HealthCheck, host: &str) -> Option<RequestHead> {
     let (method, target) =
         if check.grpc { ("POST", grpc::HEALTH_PATH) } else { ("GET", check.path.as_deref()?) };
     let mut fields = Fields::default();
@@ -116,7 +116,7 @@ fn head_of(check: &HealthCheck, service: &Name) -> Option<RequestHead> {
     }
     Some(RequestHead {
         method: method.into(),
-        authority: service.to_string(),
+        authority: host.into(),
         target: target.into(),
         fields,
     })
@@ -158,7 +158,7 @@ impl ServiceMesh {
             return self.detector.handle_probe(ticket, ProbeResult::NotRun, now);
         };
         let check = &policy.check;
-        let head = head_of(&policy.check, name);
+        let head = head_of(check, policy.tls_server_name.as_deref().unwrap_or(name.as_str()));
         let timeout = Duration::from_millis(policy.check.timeout_ms.into());
         let plan = Plan {
             timeout: Some(timeout),
@@ -176,10 +176,7 @@ impl ServiceMesh {
             address,
             only_connects: head.is_none(),
             wire: if check.grpc { Wire::Http2 } else { wire_of(Some(policy.protocol)) },
-            callee: super::identity::callee_at(
-                policy.instance_tls.then(|| super::callee_of(name.as_str())),
-                address,
-            ),
+            callee: super::identity::callee_at(super::callee_for(name, policy), address),
             body: check
                 .grpc
                 .then(|| grpc::health_request(check.grpc_service.as_deref().unwrap_or_default())),

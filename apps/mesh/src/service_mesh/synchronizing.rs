@@ -68,7 +68,7 @@ impl ServiceMesh {
         let slot = self.hosts.find_or_insert(name, self.prng.next_u64());
         let host = &mut self.hosts[slot];
         host.callers = (!policy.callers.is_empty()).then(|| policy.callers.clone().into());
-        host.callee = policy.instance_tls.then(|| super::callee_of(text));
+        host.callee = super::callee_for(name, policy);
         host.terminates_tls =
             policy.terminate_tls || route.is_some_and(|it| it.table.terminate_tls);
         let (instances, is_awaited) = &self.resolutions.update(name, instances, now);

@@ -14,7 +14,7 @@ use super::serial::{Opening, PREFACE_HEAD};
 use super::{Arrival, Connection, Connections, Demand, Io, Link, Peer, Phase};
 use crate::schedule::{NEVER, Task};
 use crate::tls::{self, Hello};
-use crate::{Director, Origin, PortUse, Termination};
+use crate::{Director, Entrance, Origin, PortUse, Termination};
 
 const HEAD_TIMEOUT: Invalid = Invalid {
     status: 408,
@@ -129,6 +129,14 @@ impl Connection {
             PortUse::Tcp => Next::Serve(0, Demand::Connection(None)),
             PortUse::Tls => {
                 self.enter(Phase::Hello, io.now, PROXY_HEAD_TIMEOUT_MS);
+                Next::Again
+            }
+            PortUse::FrontDoor { is_encrypted } => {
+                self.entrance = Entrance::FrontDoor;
+                match is_encrypted {
+                    true => self.enter(Phase::Hello, io.now, PROXY_HEAD_TIMEOUT_MS),
+                    false => self.enter(Phase::Idle, io.now, PROXY_CLIENT_IDLE_MS),
+                }
                 Next::Again
             }
             PortUse::Mesh => {

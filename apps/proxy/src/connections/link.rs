@@ -11,7 +11,7 @@ use http1::Response;
 use super::{Connection, Connections, IDLE_HTTP2_BYTES, Io, Peer, Phase};
 use crate::message::{Broken, Head, Piece};
 use crate::schedule::Task;
-use crate::{Fields, Plan, StreamId};
+use crate::{Entrance, Fields, Plan, StreamId};
 use http2::ErrorCode;
 
 /// A connection, or a stream of one, that an exchange uses until [`Connections::release`].
@@ -52,6 +52,18 @@ impl Connections {
 
     pub(crate) fn stream(&mut self, link: Link) -> StreamId {
         self.linked(link).socket.id
+    }
+
+    /// How the client of a link has come in.
+    #[inline]
+    pub(crate) fn entrance(&mut self, link: Link) -> &mut Entrance {
+        &mut self.linked(link).entrance
+    }
+
+    /// Forgets the connection of a client in HTTP/1, and leaves it open.
+    pub(crate) fn surrender(&mut self, link: Link, io: &mut Io) {
+        self.linked(link).socket.is_closed = true;
+        self.release(link, Release::Abort, io);
     }
 
     /// Names the task that is woken for the link of an arrival.
@@ -103,6 +115,11 @@ impl Connections {
     /// Closes a client's connection after the response, in HTTP/1.
     pub(crate) fn forbid_reuse(&mut self, link: Link) {
         self.linked(link).serial.forbid_reuse();
+    }
+
+    /// Lets requests follow the response to a `CONNECT`.
+    pub(crate) fn allow_reuse(&mut self, link: Link) {
+        self.linked(link).serial.allow_reuse();
     }
 
     /// Counts a client's stream for its tenant, and returns whether that is within the plan's limit.

@@ -28,7 +28,7 @@ use http1::{Invalid, Request};
 use crate::memory::{Account, MODEST_BYTES, Memory};
 use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
-use crate::{Network, StreamId, Target};
+use crate::{Entrance, Network, StreamId, Target};
 use multiplexed::Multiplexed;
 use serial::Serial;
 use socket::Socket;
@@ -98,6 +98,8 @@ enum Phase {
 struct Connection {
     socket: Socket,
     peer: Peer,
+    /// For a client.
+    entrance: Entrance,
     phase: Phase,
     /// Unused in [`Phase::Multiplexed`].
     serial: Serial,
@@ -218,6 +220,7 @@ impl Connections {
         let connection = Connection {
             socket,
             peer,
+            entrance: Entrance::Mesh,
             phase,
             serial,
             deadline,

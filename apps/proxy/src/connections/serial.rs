@@ -75,6 +75,10 @@ impl Serial {
         self.persistence = Persistence::Close;
     }
 
+    pub(super) fn allow_reuse(&mut self) {
+        self.persistence = Persistence::KeepAlive;
+    }
+
     pub(super) fn has_input(&self) -> bool {
         !self.input.is_empty()
     }

@@ -14,8 +14,8 @@ use crate::connections::{Arrival, Demand, Link, Priority, Release};
 use crate::local::{self, Style};
 use crate::message::{Head, Piece};
 use crate::{
-    CALLER_FIELD, Client, Director, Failure, Fields, LocalResponse, Origin, Outcome, Plan,
-    Resource, Routing, forwarded,
+    Admission, CALL_FIELD, CALLER_FIELD, Call, Client, Director, Entrance, Failure, Fields,
+    LocalResponse, Origin, Outcome, Plan, Program, RequestHead, Resource, Routing, forwarded,
 };
 
 impl<D: Director> Engine<'_, D> {
@@ -36,11 +36,7 @@ impl<D: Director> Engine<'_, D> {
                 self.connections.release(link, Release::Abort, &mut self.io);
             }
             Demand::Request(mut message) if message.head.method == "CONNECT" => {
-                let (client, _) = self.identify(link, client, Some(&mut message.head.fields));
-                let host = message.head.authority.rsplit_once(':').map(|(host, _)| host);
-                let (request, routing) =
-                    self.director.route_connection(port, host, &client, self.io.now);
-                self.start(link, Kind::Tunnel, &mut Request::default(), request, routing);
+                self.admit_connect(link, client, port, &mut message.head)
             }
             Demand::Request(mut message) => self.admit_request(link, client, &mut message),
             Demand::Connection(server_name) => {
@@ -56,6 +52,67 @@ impl<D: Director> Engine<'_, D> {
         }
     }
 
+    #[inline(never)]
+    fn admit_connect(
+        &mut self,
+        link: Link,
+        address: SocketAddr,
+        port: u16,
+        head: &mut RequestHead,
+    ) {
+        let stream = self.connections.stream(link);
+        let is_local = self.io.network.origin(stream) == Origin::Local;
+        let kind = head.fields.get(CALL_FIELD).filter(|_| is_local).map(<[u8]>::to_vec);
+        let (client, _) = self.identify(link, address, Some(&mut head.fields));
+        if client.entrance != Entrance::Mesh {
+            self.respond(
+                link,
+                Failure::Forbidden.saying("CONNECT is not allowed here."),
+                Style::Text,
+            );
+            return;
+        }
+        let target = head.authority.rsplit_once(':');
+        if let Some(kind) = &kind {
+            let (host, port) = target.unwrap_or_default();
+            let call = Call { kind, host, port: port.parse().unwrap_or(0), stream };
+            if !self.admit_call(link, call, &client) {
+                return;
+            }
+        }
+        let host = target.map(|(host, _)| host);
+        let (request, routing) = self.director.route_connection(port, host, &client, self.io.now);
+        self.start(link, Kind::Tunnel, &mut Request::default(), request, routing);
+    }
+
+    /// Lets the director decide about the call of a program. Returns whether the call becomes a tunnel.
+    fn admit_call(&mut self, link: Link, call: Call<'_>, client: &Client) -> bool {
+        let (context, is_tunnel) = match self.director.admit_call(call, client, self.io.now) {
+            Admission::Requests(context) => (context, false),
+            Admission::Tunnel => (Vec::new(), true),
+            Admission::Adopted => {
+                self.connections.surrender(link, &mut self.io);
+                return false;
+            }
+            Admission::Refused(refusal) => {
+                self.respond(link, refusal.for_call(), Style::Text);
+                return false;
+            }
+        };
+        let program = Program { caller: client.caller.clone(), host: call.host.into(), context };
+        *self.connections.entrance(link) = Entrance::Program(program.into());
+        if !is_tunnel {
+            self.connections.allow_reuse(link);
+            let (fields, text) = Default::default();
+            self.respond(
+                link,
+                LocalResponse { status: 200, fields, text, failure: None },
+                Style::Text,
+            );
+        }
+        is_tunnel
+    }
+
     /// Who a client is, and whether it uses TLS.
     #[inline]
     fn identify(
@@ -64,19 +121,15 @@ impl<D: Director> Engine<'_, D> {
         address: SocketAddr,
         fields: Option<&mut Fields>,
     ) -> (Client, bool) {
-        let claimed = fields.and_then(|fields| {
-            let name =
-                str::from_utf8(fields.get(CALLER_FIELD)?).ok().and_then(|it| it.parse().ok());
-            fields.remove(CALLER_FIELD);
-            name
-        });
+        let entrance = self.connections.entrance(link).clone();
+        let claimed = fields.and_then(|fields| take_claims(fields, &entrance));
         let (caller, is_encrypted) = match self.io.network.origin(self.connections.stream(link)) {
             Origin::Clear | Origin::Handshaking => (None, false),
             Origin::Encrypted(proven) => (proven, true),
             Origin::Region => (claimed, true),
             Origin::Local => (claimed, false),
         };
-        (Client { address, caller }, is_encrypted)
+        (Client { address, caller, entrance }, is_encrypted)
     }
 
     fn reject_overloaded(&mut self, link: Link, message: &Request) {
@@ -208,7 +261,9 @@ impl<D: Director> Engine<'_, D> {
             self.connections.release(link, Release::Abort, &mut self.io);
             return None;
         }
-        Some(self.respond(link, local, style))
+        let is_call =
+            kind == Kind::Tunnel && matches!(self.connections.entrance(link), Entrance::Program(_));
+        Some(self.respond(link, if is_call { local.for_call() } else { local }, style))
     }
 
     fn respond(&mut self, link: Link, local: LocalResponse, style: Style) -> u16 {
@@ -223,5 +278,25 @@ impl<D: Director> Engine<'_, D> {
         let release = if is_whole { Release::Complete } else { Release::Abort };
         self.connections.release(link, release, &mut self.io);
         response.head.status
+    }
+}
+
+/// Removes what a client says about itself and must not pass on. Returns the caller that the request names, or
+/// that its connection has.
+#[inline]
+fn take_claims(fields: &mut Fields, entrance: &Entrance) -> Option<base::Name> {
+    let mut named = None;
+    if let Some(name) = fields.get(CALLER_FIELD) {
+        named = str::from_utf8(name).ok().and_then(|it| it.parse().ok());
+        fields.remove(CALLER_FIELD);
+    }
+    fields.remove(CALL_FIELD);
+    match entrance {
+        Entrance::Mesh => named,
+        Entrance::Program(program) => program.caller.clone(),
+        Entrance::FrontDoor => {
+            forwarded::forget_hops(fields);
+            None
+        }
     }
 }

@@ -12,8 +12,9 @@ use core::fmt::Display;
 
 use base::{Duration, Instant};
 use kv::KvService;
-use net::host::{ConnectionId, HostStack, Need};
+use net::host::{ConnectError, ConnectionId, HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
+use service::StreamNews;
 use tls::{Certificate, Name, Server, Session};
 
 use super::failures::Failures;
@@ -190,6 +191,11 @@ impl Clients {
                 }
             }
         }
+    }
+
+    /// Whether the node has the key that TLS needs.
+    pub(super) fn has_tls(&self) -> bool {
+        self.encryption.issuer.is_some()
     }
 
     /// Sets the key from which the authority is derived.
@@ -390,7 +396,12 @@ impl Clients {
                 self.encryption.failures.note(failure(stack, id, &error), now);
             }
             self.encryption.counts.failed += 1;
-            if matches!(self.connections.get(&socket)?, Client::Service { is_outgoing: true, .. }) {
+            if let Client::Service { service, opening, is_outgoing: true } =
+                self.connections.get_mut(&socket)?
+            {
+                let failure = Err(ConnectError::Handshake(error.for_client()));
+                let news = opening.take().map(|ticket| StreamNews::Connected(ticket, failure));
+                self.stream_news.extend(news.map(|news| (socket, *service, news)));
                 stack.abort(id);
             }
             return None;

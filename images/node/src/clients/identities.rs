@@ -20,6 +20,8 @@ struct HostServer {
     host: String,
     /// The application protocols that it offers.
     protocols: &'static [&'static str],
+    /// Whether it is for visitors.
+    is_public: bool,
     server: Server,
     /// The certificates of the cluster's authorities.
     anchors: Arc<[Certificate]>,
@@ -62,13 +64,15 @@ impl Identities {
         issuer: &mut Issuer,
         date: u64,
     ) -> Option<Session> {
-        let ClientHello { bytes: hello, host, protocols, regions } = client_hello;
+        let ClientHello { bytes: hello, host, protocols, regions, is_public } = client_hello;
         // Clients send their passwords to whoever has these names.
         if [NODE_HOST, "localhost"].contains(&host.as_str()) || issuer.host_names().contains(&host)
         {
             return None;
         }
-        let known = self.servers.iter().position(|it| it.host == host && it.protocols == protocols);
+        let wanted = (&host, protocols, is_public);
+        let known =
+            self.servers.iter().position(|it| (&it.host, it.protocols, it.is_public) == wanted);
         let entry = known.and_then(|at| self.servers.remove(at)).unwrap_or_else(|| {
             let owned =
                 issuer.owned().into_iter().find(|(name, _)| Name::includes_host(name, &host));
@@ -76,8 +80,11 @@ impl Identities {
                 || issuer.identity(&[Name::Host(host.clone())]),
                 |(_, identity)| identity,
             );
-            let server = Server::new(identity, Vec::new(), protocols, issuer.anchors());
-            HostServer { host, protocols, server, anchors: issuer.anchors().into() }
+            let server = match is_public {
+                true => Server::public(identity, protocols),
+                false => Server::new(identity, Vec::new(), protocols, issuer.anchors()),
+            };
+            HostServer { host, protocols, is_public, server, anchors: issuer.anchors().into() }
         });
         let mut session = entry.server.accept(issuer.random());
         session.trust([entry.anchors.clone(), regions.clone()].into(), date);
@@ -136,6 +143,11 @@ impl Identities {
             }
             Callee::Region(host, anchors) => {
                 (anchors.clone(), Expected { host: (*host).into(), uri: None })
+            }
+            Callee::Host(host) => {
+                let client = Client { anchors: issuer.server_anchors(), identity: None, protocols };
+                let server = Expected { host: host.clone(), uri: None };
+                return client.connect_public(server, date, issuer.random()).ok();
             }
         };
         let own =

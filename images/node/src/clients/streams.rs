@@ -1,13 +1,13 @@
 //! Connections and datagrams of services, in both directions.
 
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 use service::{
     Callee, Capacity, Carrier, ClientHello, Datagram, Definition, ErrorCode, Event, NetworkEvent,
-    Nic, Outcome, Peer, ServiceError, Stream, StreamId, StreamNews, Streams, Ticket,
+    Nic, Outcome, OutsideError, Peer, ServiceError, Stream, StreamId, StreamNews, Streams, Ticket,
 };
 
 use super::{Client, Clients, ConnectionKey, stack_mut};
@@ -148,7 +148,7 @@ impl From<StreamId> for ConnectionKey {
     }
 }
 
-fn nic_for(peer: IpAddr, is_routed: bool) -> Nic {
+pub(super) fn nic_for(peer: IpAddr, is_routed: bool) -> Nic {
     if is_routed || is_on_cluster(peer) { Nic::Cluster } else { Nic::Outside }
 }
 
@@ -244,6 +244,25 @@ impl Streams for Lent<'_> {
         Some(id)
     }
 
+    fn connect_outside(
+        &mut self,
+        host: &str,
+        to: SocketAddrV4,
+        is_encrypted: bool,
+    ) -> Result<StreamId, OutsideError> {
+        self.clients.check_outside(host, to)?;
+        let id = match is_encrypted {
+            true if !self.clients.has_tls() => return Err(OutsideError::NoKey),
+            true => self.connect_encrypted(to.into(), &Callee::Host(host.into()), &["http/1.1"]),
+            false => self.connect(to.into()),
+        };
+        let id = id.ok_or(OutsideError::Full)?;
+        if let Some(stack) = stack_mut(&mut self.clients.stacks, id.0) {
+            stack.mark_forwarded(id.1);
+        }
+        Ok(id)
+    }
+
     fn accept_encrypted(&mut self, id: StreamId, client_hello: ClientHello) {
         let socket = ConnectionKey::from(id);
         if id.is_local() || !self.clients.connections.contains_key(&socket) {
@@ -273,6 +292,7 @@ fn explain(error: ConnectError) -> ServiceError {
     let code = match error {
         ConnectError::TooMany => ErrorCode::Busy,
         ConnectError::Unreachable => ErrorCode::Unavailable,
+        ConnectError::Handshake(_) => ErrorCode::Forbidden,
     };
     ServiceError::of(code, error)
 }

@@ -181,6 +181,8 @@ impl Node {
             }
         }
         routes.set_known(&known);
+        let heard = member.raft.configuration().members().filter_map(|id| routes.address(id));
+        self.clients.set_node_addresses(known.iter().map(|(_, it)| *it).chain(heard).collect());
         let url = |id| Some((id, format!("http://{}", routes.address(id)?)));
         let urls: Vec<(NodeId, String)> =
             member.raft.configuration().members().filter_map(url).collect();

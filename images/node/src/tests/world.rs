@@ -286,6 +286,21 @@ impl World {
         self.encrypted.extend(connections);
     }
 
+    /// The next connection that the node has opened to the machine with the clients.
+    pub(crate) fn accept(&mut self) -> Option<ConnectionId> {
+        core::iter::from_fn(|| self.machine.poll_event()).find_map(|event| match event {
+            net::host::Event::Accepted(id, COLLECTOR_PORT) => Some(id),
+            _ => None,
+        })
+    }
+
+    /// Answers the handshake that the node begins on a connection, with this chain and key.
+    pub(crate) fn serve_tls(&mut self, connection: ConnectionId, identity: tls::Identity) {
+        let session = tls::Server::public(identity, &["http/1.1"]).accept(Random::predictable(1));
+        self.machine.start_tls(connection, session);
+        self.encrypted.push(connection);
+    }
+
     /// Connects several clients, without waiting for the handshakes.
     pub(crate) fn start_connecting(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
         let address = (cluster_ip(id(1)), port).into();

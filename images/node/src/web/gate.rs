@@ -124,6 +124,14 @@ impl Gate {
         self.names.iter().flatten().any(|name| name == authority)
     }
 
+    /// Whether the settings or the owner say that nodes have this host name or address.
+    pub(crate) fn is_given_to_nodes(&self, name: &str) -> bool {
+        let is_in = |url: &str| authority(url).and_then(|it| it.split(':').next()) == Some(name);
+        self.is_name_of_node(name)
+            || self.host_names.iter().any(|it| it == name)
+            || self.nodes.iter().any(|(_, url)| is_in(url))
+    }
+
     pub(crate) fn nodes(&self) -> &[(NodeId, String)] {
         &self.nodes
     }

@@ -27,11 +27,12 @@ impl Callees {
 
     #[cold]
     fn rebuild(&mut self, registry: &Registry) {
-        let services = registry.services().filter(|(_, it)| it.policy.instance_tls);
-        let mut all = Vec::from_iter(
-            services
-                .map(|(name, _)| (mesh::callee_of(name.as_str()), Callee::Service(name.clone()))),
-        );
+        let mut all = Vec::new();
+        for (name, service) in registry.services() {
+            let Some(number) = mesh::callee_for(name, &service.policy) else { continue };
+            let host = service.policy.tls_server_name.clone();
+            all.push((number, host.map_or_else(|| Callee::Service(name.clone()), Callee::Host)));
+        }
         let mut regions = Vec::new();
         for pem in registry.regions().filter_map(|(_, region)| region.ca.as_deref()) {
             // Without a valid authority, no handshake succeeds.

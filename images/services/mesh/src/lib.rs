@@ -16,12 +16,14 @@ mod freshness;
 mod metrics;
 mod network;
 mod operation;
+mod outside;
 mod queries;
 mod receipt;
 mod regions;
 mod resolving;
 mod shortages;
 mod spans;
+mod traffic;
 mod views;
 mod zone;
 
@@ -34,12 +36,12 @@ use base::{Duration, Instant, LiteMap};
 use bytes::Bytes;
 use log::Level;
 use mesh::balancer::Locality;
-use mesh::registry::{encode_result, extension_of, has_identity};
+use mesh::registry::{encode_result, extension_of, faces_outside, has_identity};
 use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
 use service::{
-    Delivery, Effect, Event, MemoryEffect, NetworkEffect, NetworkEvent, Outcome, Position, Request,
-    RequestId, Response, Service, ServiceError, Start, StateMachine, Ticket,
+    Delivery, Effect, Event, MemoryEffect, NetworkEffect, Outcome, Position, Request, RequestId,
+    Response, Service, ServiceError, Start, StateMachine, StreamId, Ticket,
 };
 use telemetry::Page;
 
@@ -48,7 +50,6 @@ pub use calls::{Call, InstanceName};
 use changes::Change;
 pub use definition::{DEFINITION, REGISTRY, VERSION};
 use freshness::Freshness;
-use network::{Tcp, proxy_id};
 use operation::Operation;
 use queries::Queries;
 use shortages::Shortage;
@@ -121,6 +122,7 @@ impl MeshService {
         MeshService {
             director: Traced::new(
                 ServiceMesh::new(locality, seed, entropy, Instant::ORIGIN),
+                outside::Outside::new(start),
                 probe.clone(),
             ),
             proxy,
@@ -249,13 +251,15 @@ impl MeshService {
     }
 
     /// The effect that lets the proxy work, or prepares that.
-    fn poll_relay(&mut self) -> Option<Effect> {
+    fn poll_relay(&mut self, now: Instant) -> Option<Effect> {
         if self.freshness == Freshness::Synchronizing
             && self.mesh().version() == self.mesh().registry().version()
         {
             self.freshness = Freshness::Fresh;
         }
-        if self.has_relayed || !(self.proxy.has_work() || self.is_relay_due) {
+        if self.has_relayed
+            || !(self.proxy.has_work() || self.is_relay_due || self.is_outside_due(now))
+        {
             return None;
         }
         if self.freshness.may_relay() {
@@ -278,7 +282,8 @@ impl MeshService {
 
     fn proxy_timeout(&self, now: Instant) -> Option<Instant> {
         let due = if self.proxy.has_work() { Some(now) } else { self.proxy.poll_timeout() };
-        Instant::earliest([due, self.zone.poll_timeout()]).filter(|_| self.freshness.may_relay())
+        Instant::earliest([due, self.zone.poll_timeout(), self.director.outside.poll_timeout()])
+            .filter(|_| self.freshness.may_relay())
     }
 
     #[inline(never)]
@@ -291,71 +296,23 @@ impl MeshService {
         if self.effects.is_empty() {
             self.answer_next_query(now);
         }
-        let effect =
-            self.effects.pop_front().or_else(|| self.poll_relay()).or_else(|| self.poll_zone(now));
+        let effect = self
+            .effects
+            .pop_front()
+            .or_else(|| self.poll_relay(now))
+            .or_else(|| self.poll_zone(now));
         if effect.is_none() {
             let timeouts = [
                 self.mesh().poll_timeout(),
                 self.queries.poll_timeout(),
                 self.proxy_timeout(now),
                 self.resolver.poll_timeout(),
+                self.director.outside.names.resolver.poll_timeout(),
             ];
             self.is_dirty = false;
             self.due = Instant::earliest(timeouts);
         }
         effect
-    }
-
-    #[inline]
-    fn handle_network(&mut self, event: NetworkEvent<'_>, now: Instant) {
-        match event {
-            NetworkEvent::Configured { address, resolvers } => {
-                self.zone.set_address(address);
-                self.resolver.set_servers(resolvers, now);
-            }
-            NetworkEvent::Accepted(stream) => {
-                let Some((port, client)) = stream.addresses() else { return };
-                // A TCP service may have the port of DNS.
-                if port == dns::PORT && !self.ports.contains(&port) {
-                    self.is_dirty = true;
-                    self.effects.extend(self.zone.accept(stream, client.ip(), now));
-                } else {
-                    self.proxy_mut().handle_accepted(proxy_id(stream.id()), port, client, now);
-                }
-                self.count_second(now);
-            }
-            NetworkEvent::Datagram(datagram) => self.handle_datagram(datagram, now),
-            NetworkEvent::Ready(mut stream) if self.zone.has(stream.id()) => {
-                self.is_dirty = true;
-                if self.freshness.may_relay() {
-                    self.zone.serve(stream, &self.director.mesh, now)
-                } else {
-                    stream.dismiss_news()
-                }
-            }
-            NetworkEvent::Closed(id) if self.zone.has(id) => self.zone.forget(id),
-            NetworkEvent::Ready(mut stream) => {
-                stream.dismiss_news();
-                self.proxy_mut().handle_ready(proxy_id(stream.id()));
-            }
-            NetworkEvent::Closed(id) => self.proxy_mut().handle_closed(proxy_id(id)),
-            NetworkEvent::Relay(streams) => {
-                self.callees.update(self.director.mesh.registry());
-                self.proxy.work(
-                    &mut Tcp { streams, callees: &self.callees },
-                    &mut self.director,
-                    now,
-                );
-                self.is_dirty = true;
-                self.has_relayed = true;
-                self.is_relay_due = false;
-                self.director.label_streams(streams);
-                self.collect_shortages(now);
-                if self.budget.is_outdated(self.proxy.status().used_bytes) {
-                    self.borrow_memory();
-                }
-            }
-        }
     }
 
     fn handle_cancel(&mut self, id: RequestId) {
@@ -395,6 +352,7 @@ impl Service for MeshService {
             Event::Leader(leader) => self.mesh_mut().handle_leader(leader, now),
             Event::Entropy(entropy) => {
                 self.resolver.reseed(entropy);
+                self.director.outside.names.resolver.reseed(!entropy);
                 self.mesh_mut().reseed(entropy);
             }
             Event::Date(origin) => self.proxy.set_date(origin),
@@ -434,9 +392,8 @@ impl Service for MeshService {
                 self.freshness = if is_stale { Freshness::Stale } else { Freshness::Synchronizing };
                 self.mesh_mut().set_stale(is_stale);
             }
-            (_, Outcome::Connected(id)) => self.proxy_mut().handle_connected(proxy_id(id)),
-            (Ticket(number @ ..OF_REQUEST), _) => {
-                self.proxy_mut().handle_closed(proxy::StreamId(number))
+            (Ticket(number @ ..OF_REQUEST), outcome) => {
+                self.handle_opened(StreamId::from_number(number), &outcome)
             }
             (Ticket(number), outcome) => {
                 let id = RequestId(number - OF_REQUEST);
@@ -461,7 +418,9 @@ impl Service for MeshService {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.mesh().memory_bytes() + self.proxy.memory_bytes()
+        self.mesh().memory_bytes()
+            + self.proxy.memory_bytes()
+            + self.director.outside.memory_bytes()
     }
 
     fn check_invariants(&self) {
@@ -479,7 +438,11 @@ impl StateMachine for MeshService {
     }
 
     fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        let since = if has_identity(command) { security::VERSION } else { VERSION };
+        let since = match command {
+            _ if faces_outside(command) => security::CERTIFICATES_VERSION,
+            _ if has_identity(command) => security::VERSION,
+            _ => VERSION,
+        };
         extension_of(command).filter(|_| version < since)
     }
 

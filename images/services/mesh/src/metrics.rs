@@ -173,6 +173,13 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
         "Health checks by this node.",
         mesh.detector().counters().probes,
     );
+    let outside = &service.director.outside;
+    page.gauge("coterie_mesh_outside_connections", "Calls to outside hosts.", outside.len());
+    page.counter(
+        "coterie_mesh_outside_refused_total",
+        "Those that were refused or have failed.",
+        outside.refused_total,
+    );
     super::regions::write_metrics(mesh, page, now);
     if mesh.registry().services().next().is_some() {
         write_services(mesh, page, now);

@@ -1,8 +1,9 @@
-//! Connects the DNS names of instances to the node's resolver.
+//! Connects the DNS names of instances and of outside hosts to the node's resolvers.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::net::SocketAddrV4;
 
 use base::Instant;
 use dns::{Problem, Query};
@@ -34,17 +35,35 @@ impl MeshService {
             return self.zone.handle_datagram(datagram);
         }
         self.resolver.handle_datagram(datagram.port, datagram.peer, &datagram.content, now);
+        self.director.outside.names.resolver.handle_datagram(
+            datagram.port,
+            datagram.peer,
+            &datagram.content,
+            now,
+        );
         self.resolve(now);
+    }
+
+    /// The node has other DNS servers.
+    pub(super) fn set_resolvers(&mut self, servers: &[SocketAddrV4], now: Instant) {
+        self.resolver.set_servers(servers, now);
+        self.director.outside.names.resolver.set_servers(servers, now);
     }
 
     /// Sends the queries that are due, and tells the mesh what has changed.
     pub(super) fn resolve(&mut self, now: Instant) {
-        while let Some(Query { port, to, content }) = self.resolver.poll_query(now) {
+        let outside = &mut self.director.outside;
+        while let Some(Query { port, to, content }) =
+            self.resolver.poll_query(now).or_else(|| outside.names.resolver.poll_query(now))
+        {
             self.effects.push_back(Effect::Network(NetworkEffect::Datagram(Datagram {
                 port,
                 peer: to,
                 content,
             })));
+        }
+        while outside.names.resolver.poll_change().is_some() {
+            outside.handle_resolved();
         }
         while let Some(changed) = self.resolver.poll_change() {
             let addresses = self.resolver.addresses(&changed);

@@ -7,14 +7,13 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use base::Instant;
 use mesh::ServiceMesh;
 use mesh::config::Name;
 use proxy::{
-    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, PortUse,
-    RequestHead, ResponseHead, Routing, Target,
+    Admission, AttemptKind, AttemptOutcome, Director, Entrance, Failure, Fields, LocalResponse,
+    Outcome, PortUse, RequestHead, ResponseHead, Routing, Target,
 };
 use service::{StreamId, Streams};
 use telemetry::conventions::Excerpt;
@@ -24,6 +23,7 @@ use trace::{
     Annotation, Interest, OperationId, SpanContext, SpanKind, Template, Threshold, Tracer, keys,
 };
 
+use crate::outside::Outside;
 use describing::{Decisions, Protocol, RequestSpans, TARGET, Try};
 
 /// So many host names have an operation of their own, with its sampling rate and its histogram. The tracer
@@ -45,9 +45,10 @@ struct SharedOperations {
     tries: OperationId,
 }
 
-/// The mesh, and the tracing of its requests.
+/// The mesh, the tracing of its requests, and the calls that leave it.
 pub(super) struct Traced {
     pub(super) mesh: ServiceMesh,
+    pub(super) outside: Outside,
     pub(super) probe: Probe,
     operations: Vec<(Name, OperationId)>,
     /// `None` until the first request is traced.
@@ -71,8 +72,8 @@ pub(super) struct Attempt {
 }
 
 impl Traced {
-    pub(super) fn new(mesh: ServiceMesh, probe: Probe) -> Traced {
-        Traced { mesh, probe, operations: Vec::new(), shared: None, labels: Vec::new() }
+    pub(super) fn new(mesh: ServiceMesh, outside: Outside, probe: Probe) -> Traced {
+        Traced { mesh, outside, probe, operations: Vec::new(), shared: None, labels: Vec::new() }
     }
 
     pub(super) fn untraced(inner: mesh::Request) -> Request {
@@ -124,9 +125,10 @@ impl Traced {
         request: &mesh::Request,
         mut asked: Excerpt,
         head: Option<&mut RequestHead>,
-        client: SocketAddr,
+        client: &proxy::Client,
         now: Instant,
     ) -> Box<RequestSpans> {
+        let proxy::Client { address: client, ref entrance, .. } = *client;
         let telemetry = &mut *self.probe.get();
         let tracer = &mut telemetry.tracer;
         let SharedOperations { other_hosts, .. } =
@@ -147,7 +149,10 @@ impl Traced {
         };
         let incoming =
             head.fields.get("traceparent").map(|_| propagation::extract(head.fields.iter()));
-        let span = tracer.open(operation, incoming.as_ref().and_then(|it| it.parent.as_ref()), now);
+        let of_program = if let Entrance::Program(it) = entrance { parent_of(it) } else { None };
+        let parent = incoming.as_ref().and_then(|it| it.parent.as_ref()).or(of_program.as_deref());
+        let mut span = tracer.open(operation, parent, now);
+        span.is_shared |= of_program.is_some();
         asked.push(if head.target == asked.get(TARGET) { "" } else { &head.target });
         if span.context.is_sampled() {
             asked.push(
@@ -173,6 +178,16 @@ impl Traced {
             let decisions = Decisions { mesh: &self.mesh, request: &request.inner };
             spans.end(outcome, tries, decisions, &mut self.probe.get(), now);
         }
+    }
+}
+
+/// The span in which a program has opened its connection.
+#[inline(never)]
+fn parent_of(program: &proxy::Program) -> Option<Rc<SpanContext>> {
+    if let Ok(Label::Span(context)) = Label::decode(&program.context) {
+        Some(context)
+    } else {
+        None
     }
 }
 
@@ -246,6 +261,28 @@ impl Director for Traced {
         self.mesh.termination(port, server_name)
     }
 
+    fn admit_call(
+        &mut self,
+        call: proxy::Call<'_>,
+        client: &proxy::Client,
+        now: Instant,
+    ) -> Admission {
+        let mut admission = match call.kind {
+            b"http" => self.mesh.admit_http_call(call.host),
+            b"outside" => self.outside.adopt(call, client.caller.clone(), false, now),
+            b"outside-tls" => self.outside.adopt(call, client.caller.clone(), true, now),
+            _ => Admission::Refused(
+                Failure::BadRequest.saying("this node does not know the kind of call"),
+            ),
+        };
+        if let Admission::Requests(context) = &mut admission {
+            let calls = &self.probe.get().calls;
+            let parent = calls.iter().find(|it| it.from == client.address).and_then(|it| it.parent);
+            *context = parent.map(|it| Label::Span(it.into()).encode()).unwrap_or_default();
+        }
+        admission
+    }
+
     fn route(
         &mut self,
         head: &mut RequestHead,
@@ -261,7 +298,7 @@ impl Director for Traced {
         let routed = self.mesh.route(head, client, now);
         let spans = asked
             .filter(|_| !routed.0.is_internal())
-            .map(|asked| self.start(&routed.0, asked, Some(head), client.address, now));
+            .map(|asked| self.start(&routed.0, asked, Some(head), client, now));
         with_spans(routed, spans)
     }
 
@@ -275,7 +312,7 @@ impl Director for Traced {
         let routed = self.mesh.route_connection(port, server_name, client, now);
         let asked =
             self.probe.get().is_on().then(|| Excerpt::new(&["", server_name.unwrap_or_default()]));
-        let spans = asked.map(|asked| self.start(&routed.0, asked, None, client.address, now));
+        let spans = asked.map(|asked| self.start(&routed.0, asked, None, client, now));
         with_spans(routed, spans)
     }
 

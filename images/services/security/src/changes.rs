@@ -9,7 +9,7 @@ use base::{Host, Instant, NodeId};
 use bytes::Bytes;
 use crypto::{Digest, LinkKey, SealingKey};
 use security::{
-    Action, ClientAuthority, Origin, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret,
+    Action, Origin, OutsideAuthority, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret,
 };
 use service::{ErrorCode, Response, ServiceError, invalid};
 use shell::{Record, Value};
@@ -102,9 +102,14 @@ impl Security {
             Update::DeleteHostName => Action::DeleteHostName(host_name(&name)?),
             Update::PutClientAuthority => {
                 let certificates = read_authorities(body, self.unix_seconds(now))?;
-                Action::PutClientAuthority(ClientAuthority { name, certificates })
+                Action::PutClientAuthority(OutsideAuthority { name, certificates })
             }
             Update::DeleteClientAuthority => Action::DeleteClientAuthority(name),
+            Update::PutServerAuthority => {
+                let certificates = read_authorities(body, self.unix_seconds(now))?;
+                Action::PutServerAuthority(OutsideAuthority { name, certificates })
+            }
+            Update::DeleteServerAuthority => Action::DeleteServerAuthority(name),
             Update::RotateToken => {
                 Action::RotateToken { new: hash_in(body)?, configured: self.token }
             }
@@ -246,7 +251,7 @@ pub(crate) fn response(Applied { update, count }: Applied, unconfirmed: &[NodeId
         (Update::DeleteSecret, 0) => Response::error(ErrorCode::Absent, "no such secret"),
         (Update::DeleteCertificate, 0) => Response::error(ErrorCode::Absent, "no such certificate"),
         (Update::DeleteHostName, 0) => Response::error(ErrorCode::Absent, "no such host name"),
-        (Update::DeleteClientAuthority, 0) => {
+        (Update::DeleteClientAuthority | Update::DeleteServerAuthority, 0) => {
             Response::error(ErrorCode::Absent, "no such authority")
         }
         (Update::BackedUp, _) => receipt("changed", unconfirmed),

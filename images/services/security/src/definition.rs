@@ -153,6 +153,13 @@ pub const DEFINITION: Definition = Definition {
             "/v1/client-authorities/NAME",
             &Operation::Update(Update::DeleteClientAuthority),
         ),
+        item("GET", "/v1/server-authorities", &Operation::Query(Query::ServerAuthorities)),
+        item("PUT", "/v1/server-authorities/NAME", &Operation::Update(Update::PutServerAuthority)),
+        item(
+            "DELETE",
+            "/v1/server-authorities/NAME",
+            &Operation::Update(Update::DeleteServerAuthority),
+        ),
     ],
     ..Definition::new("security", Area::Security, ServiceId::new(13), |start| {
         Ok(Some(Box::new(Security::new(&start))))

@@ -41,6 +41,8 @@ pub(crate) enum Update {
     DeleteHostName,
     PutClientAuthority,
     DeleteClientAuthority,
+    PutServerAuthority,
+    DeleteServerAuthority,
     /// Add a token.
     RotateToken,
     /// Stop accepting the previous token.
@@ -65,6 +67,7 @@ pub(crate) enum Query {
     Certificates,
     HostNames,
     ClientAuthorities,
+    ServerAuthorities,
     Audit,
     Refusals,
 }

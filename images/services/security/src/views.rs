@@ -1,11 +1,13 @@
 //! Reports. None shows a secret, or the hash of a password.
 
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use acl::{Area, Caller, Credential, User};
 use base::Instant;
 use crypto::SealingKey;
+use security::OutsideAuthority;
 use service::query::number;
 use service::{ErrorCode, Response, ServiceError, forbidden, invalid};
 use shell::{Listing, Record, Report, Value};
@@ -65,7 +67,8 @@ impl Security {
             Query::HostNames => Listing::of(&state.additions.host_names)
                 .column("name", |it| Value::text(it))
                 .build(),
-            Query::ClientAuthorities => self.client_authorities(now),
+            Query::ClientAuthorities => self.authorities(&state.additions.client_authorities, now),
+            Query::ServerAuthorities => self.authorities(&state.additions.server_authorities, now),
             Query::Audit => self.audit(number("after", &first, 0..=u64::MAX)?.unwrap_or(0)),
             Query::Refusals => self.refusals(now),
         };
@@ -143,8 +146,8 @@ impl Security {
             .with("anchor_position", (anchored > 0).then_some(position))
     }
 
-    fn client_authorities(&self, now: Instant) -> Listing {
-        Listing::of(&self.state.additions.client_authorities)
+    fn authorities(&self, all: &[Arc<OutsideAuthority>], now: Instant) -> Listing {
+        Listing::of(all)
             .column("name", |it| Value::text(&it.name))
             .column("subjects", |it| {
                 let names = it.certificates.iter().map(|it| it.common_name().unwrap_or("?"));

@@ -58,6 +58,11 @@ pub(crate) enum Command {
     /// The files, or standard input, have the authority's certificates in PEM. The common name of a client's
     /// certificate is the name of its user, which must exist, and cannot be 'admin' or 'default'.
     ClientCa(stores::Request),
+    /// List, set or remove further authorities that nodes trust for outside servers
+    ///
+    /// The files, or standard input, have the authority's certificates in PEM. Nodes always trust the public
+    /// authorities that browsers trust.
+    ServerCa(stores::Request),
     /// Print the certificate of the cluster's authority, or replace the authority
     ///
     /// After 'rotate', clients may trust the old authority or the new one. Give them the new file, and then
@@ -92,6 +97,7 @@ impl Command {
             Self::Certificate(request) => request.run(target, stores::CERTIFICATES),
             Self::HostName(request) => request.run(target),
             Self::ClientCa(request) => request.run(target, stores::CLIENT_AUTHORITIES),
+            Self::ServerCa(request) => request.run(target, stores::SERVER_AUTHORITIES),
             Self::Ca(request) => request.run(&Session::connect(target)?),
             Self::Key(request) => request.run(target),
             Self::Token(request) => request.run(&Session::connect(target)?),

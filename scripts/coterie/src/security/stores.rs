@@ -1,4 +1,5 @@
-//! `secret`, `certificate` and `client-ca`: files that the cluster stores under a name, and never gives back.
+//! `secret`, `certificate`, `client-ca` and `server-ca`: files that the cluster stores under a name, and never
+//! gives back.
 
 use std::io::{IsTerminal, Read, stdin};
 use std::path::PathBuf;
@@ -35,6 +36,8 @@ pub(super) const CLIENT_AUTHORITIES: Store = Store {
     columns: &["name", "subjects", "days_left"],
     separator: b"\n",
 };
+pub(super) const SERVER_AUTHORITIES: Store =
+    Store { noun: "server authority", path: "/v1/server-authorities", ..CLIENT_AUTHORITIES };
 
 /// More than a node takes, so that it is the one to explain its limit.
 const READ_MAX_BYTES: u64 = 128 << 10;

@@ -49,6 +49,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("time", "platform"),
     ("uart_16550", "platform"),
     ("virtio-drivers", "virtio platform"),
+    ("webpki-roots", "tls"),
     ("x86_64", "platform"),
     ("xxhash-rust", "mesh wasm"),
     ("zeroize", "bootdisk crypto tls"),

@@ -22,6 +22,9 @@ const FLOOD: usize = 16;
 /// The local ports of outgoing connections (RFC 6335, section 6).
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
 
+/// One less than the usual hop limit, as if a router had forwarded the packet.
+const FORWARDED_HOP_LIMIT: u8 = 63;
+
 /// Why a connection cannot be opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConnectError {
@@ -31,6 +34,9 @@ pub enum ConnectError {
     /// The address or the port is zero.
     #[error("the address cannot be reached")]
     Unreachable,
+    /// The handshake of TLS has failed, for this reason.
+    #[error("{0}")]
+    Handshake(&'static str),
 }
 
 /// The first local port of outgoing connections: unpredictable, so that others cannot guess the addresses of
@@ -74,6 +80,14 @@ impl HostStack {
         let connected = connection.socket_mut().connect(context, remote, local);
         connected.map_err(|_| ConnectError::Unreachable)?;
         Ok(self.add(connection))
+    }
+
+    /// Marks a new connection as one that is made for somebody else, by its hop limit. The gateway of a local
+    /// cluster keeps such connections from the ports that lead back to nodes.
+    pub fn mark_forwarded(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.socket_mut().set_hop_limit(Some(FORWARDED_HOP_LIMIT));
+        }
     }
 
     /// Listens on these additional ports, which replace those of the previous call. They count as

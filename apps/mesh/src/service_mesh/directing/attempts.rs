@@ -60,6 +60,11 @@ impl ServiceMesh {
         {
             response.text += " A port of the host needs 'coterie allow PORT'.";
         }
+        if response.failure == Some(Failure::ConnectFailed)
+            && service.is_some_and(|service| service.policy.tls_server_name.is_some())
+        {
+            response.text += " If TLS has failed, the node's log says why.";
+        }
         let is_unresolved =
             |it: &Registered| self.resolution(it.key).is_some_and(|it| it.addresses().len() == 0);
         if response.failure == Some(Failure::NoInstance)
