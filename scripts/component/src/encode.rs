@@ -2,10 +2,12 @@
 
 use anyhow::Result;
 use wasm_encoder::{
-    CodeSection, ConstExpr, DataCountSection, DataSection, Elements, ExportKind, ExportSection,
-    FunctionSection, GlobalSection, MemorySection, MemoryType, Module, NameMap, NameSection,
+    CodeSection, ConstExpr, CustomSection, DataCountSection, DataSection, Elements, ExportKind,
+    ExportSection, FunctionSection, GlobalSection, MemorySection, MemoryType, Module, NameMap,
+    NameSection,
 };
 
+use crate::STORE_SECTION;
 use crate::code::{Sharing, rewrite};
 use crate::joined::{DataSegment, Function, Global, Joined};
 
@@ -44,6 +46,9 @@ impl Joined<'_> {
             };
         }
         let mut module = Module::new();
+        if self.uses_store {
+            module.section(&CustomSection { name: STORE_SECTION.into(), data: [][..].into() });
+        }
         module.section(&self.types).section(&self.imports).section(&functions);
         module.section(&self.tables).section(&memories);
         if !self.tags.is_empty() {

@@ -13,6 +13,7 @@ use wasmparser::{
 use crate::at;
 use crate::glue::{Entry, Glue, Lifted};
 use crate::instance::{Exports, Extern};
+use crate::interfaces::{AVAILABLE, candidates, stable_name};
 
 /// How deeply instantiations of components may nest.
 const DEPTH_MAX: usize = 16;
@@ -83,12 +84,6 @@ pub(crate) fn entry<'a>(component: &'a [u8], glue: &mut Glue<'a>) -> Result<Entr
              WASI 0.2: build it for the world wasi:http/proxy or wasi:cli/command"
         )
     })
-}
-
-/// The name of an interface without its version, if that is compatible with 0.2.0.
-fn stable_name(name: &str) -> Option<&str> {
-    let (interface, patch) = name.split_once("@0.2")?;
-    (patch.is_empty() || patch.starts_with('.') && !patch.contains('-')).then_some(interface)
 }
 
 impl<'a> Evaluator<'a, '_> {
@@ -280,8 +275,8 @@ impl<'a> Evaluator<'a, '_> {
                 let item = self.item(Kind::Func, func_index)?;
                 let realloc = self.options(&options)?.realloc;
                 let Item::Host(interface, name) = item else { return Err(unavailable(&item)) };
-                let lowered =
-                    stable_name(interface).and_then(|it| self.glue.lower(it, name, realloc));
+                let mut interfaces = candidates(interface).into_iter();
+                let lowered = interfaces.find_map(|it| self.glue.lower(it, name, realloc));
                 lowered.ok_or_else(|| unavailable(&item))?
             }
             CanonicalFunction::ResourceNew { .. } => self.glue.new_resource(),
@@ -335,8 +330,5 @@ fn unavailable(item: &Item<'_>) -> anyhow::Error {
             );
         }
     };
-    anyhow::anyhow!(
-        "the component imports {what}, but only the stable functions of wasi:cli, clocks, filesystem, http, \
-         io, random and sockets 0.2 exist: build it without that import"
-    )
+    anyhow::anyhow!("the component imports {what}, but {AVAILABLE}: build it without that import")
 }

@@ -80,6 +80,7 @@ impl<'a> Glue<'a> {
             return Some(Extern::Unreachable);
         }
         let id = self.export(&format!("{interface}#{name}")).ok()?;
+        self.joined.uses_store |= interface.starts_with("wasi:keyvalue/");
         let Some(realloc) = realloc else { return Some(Extern::Index(id)) };
         self.reallocs.insert(realloc);
         let ty = self.joined.function(id).ty;
@@ -151,6 +152,7 @@ impl<'a> Glue<'a> {
                 (name, _) => Code::Inline(self.instruction(name, sharing.base)?),
             };
         }
+        self.joined.uses_store |= self.joined.mentions("/kv/");
         let start = match entry {
             Entry::Handler(_) => self.export("adapter#serve")?,
             Entry::Command(_) => self.export("adapter#run")?,

@@ -86,6 +86,8 @@ pub(crate) struct Joined<'a> {
     pub(crate) instances: Vec<Rc<Spaces>>,
     /// Calls the start functions, and applies the segments that come after one.
     pub(crate) startup: Instructions,
+    /// Whether the guest imports `wasi:keyvalue`, or has a path in `/kv` among its data.
+    pub(crate) uses_store: bool,
     item_count: usize,
 }
 

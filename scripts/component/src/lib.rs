@@ -10,11 +10,15 @@ mod encode;
 mod evaluate;
 mod glue;
 mod instance;
+mod interfaces;
 mod joined;
 mod reset;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use wasmparser::{Parser, Validator, WasmFeatures};
+
+/// An empty custom section with this name comes first in the module of a component that uses the store.
+pub const STORE_SECTION: &str = "coterie.store";
 
 /// Whether a binary is a component rather than a core module.
 pub fn is_component(binary: &[u8]) -> bool {

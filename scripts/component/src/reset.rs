@@ -20,17 +20,16 @@ const ENGINES: [Engine; 2] = [
 ];
 
 impl Joined<'_> {
-    fn guest_data(&self) -> impl Iterator<Item = &[u8]> {
-        let segments = self.data[self.instances[0].data.len()..].iter();
-        segments.filter_map(|segment| segment.address.map(|_| &*segment.bytes))
+    /// Whether a text occurs in the guest's initial memory.
+    pub(crate) fn mentions(&self, text: &str) -> bool {
+        let finder = memchr::memmem::Finder::new(text);
+        let mut segments = self.data[self.instances[0].data.len()..].iter();
+        segments.any(|it| it.address.is_some() && finder.find(&it.bytes).is_some())
     }
 
     /// The growth in pages at which the guest is reset, if it needs that.
     pub(crate) fn reset_pages(&self) -> Option<u32> {
-        ENGINES.into_iter().find_map(|Engine { marker, growth_pages }| {
-            let finder = memchr::memmem::Finder::new(marker);
-            self.guest_data().any(|bytes| finder.find(bytes).is_some()).then_some(growth_pages)
-        })
+        ENGINES.into_iter().find(|it| self.mentions(it.marker)).map(|it| it.growth_pages)
     }
 
     /// Code that restores the guest's globals, and starts it again. Those engines do not change their tables.

@@ -80,8 +80,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The total size that the values of all open keys may have: a quarter of the memory, because a value is
-    /// copied several times on its way. It is at least 128 KiB, and at most the largest value of the store.
+    /// The total size of the values that one instance may have open: a quarter of the memory, because a value
+    /// is copied several times on its way. It is at least 128 KiB, and at most the store's largest value.
     pub fn value_bytes(&self) -> usize {
         let quarter = usize::try_from(self.runtime.touched_bytes / 4).unwrap_or(usize::MAX);
         quarter.clamp(limits::WASI_VALUES_MIN_BYTES, limits::VALUE_MAX_BYTES)

@@ -98,8 +98,8 @@ impl Descriptor {
         }
     }
 
-    fn load(l: &mut Loader<'_>, room: &mut usize) -> record::Result<Descriptor> {
-        let target = Target::load(l, room)?;
+    fn load(l: &mut Loader<'_>, value_bytes_max: usize) -> record::Result<Descriptor> {
+        let target = Target::load(l, value_bytes_max)?;
         let offset = l.number();
         let flags = l.tag();
         let (rights, inheritable) = if l.is_version_2 {
@@ -121,7 +121,7 @@ pub(crate) struct Descriptors {
     /// The last one is open.
     slots: Vec<Option<Descriptor>>,
     slots_max: usize,
-    /// The limit on the values of all open keys together.
+    /// The limit on the values of all keys that one worker has open.
     value_bytes_max: usize,
 }
 
@@ -198,9 +198,10 @@ impl Descriptors {
         Ok(descriptor)
     }
 
-    /// By how many bytes the values of the open keys may still grow, or `None` if they are too large.
-    pub(crate) fn room_for_values(&self) -> Option<usize> {
-        let used = self.iter().filter_map(Descriptor::key).map(|open| open.value.len()).sum();
+    /// By how many bytes the values of a worker's open keys may still grow; `None` if they are too large.
+    pub(crate) fn room_for_values(&self, opener: Slot) -> Option<usize> {
+        let own = self.iter().filter(|it| it.opener == opener);
+        let used = own.filter_map(Descriptor::key).map(|open| open.value.len()).sum();
         self.value_bytes_max.checked_sub(used)
     }
 
@@ -238,9 +239,9 @@ impl Descriptors {
 
     pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> record::Result<Descriptors> {
         let mut slots = Vec::new();
-        let mut room = limits.value_bytes();
         for _ in 0..l.count(limits.descriptors, "descriptors") {
-            let slot = if l.flag() { Some(Descriptor::load(l, &mut room)?) } else { None };
+            let slot =
+                if l.flag() { Some(Descriptor::load(l, limits.value_bytes())?) } else { None };
             heap::push(&mut slots, slot)?;
         }
         Ok(Descriptors {
@@ -266,12 +267,12 @@ impl Descriptors {
             check(is_valid && has_offset && descriptor.flags <= ALL_FLAGS, "descriptor")?;
         }
         let is_trimmed = self.slots.last().is_none_or(Option::is_some);
-        check(is_trimmed && self.room_for_values().is_some(), "descriptor")
+        check(is_trimmed, "descriptor")
     }
 }
 
 impl Target {
-    fn load(l: &mut Loader<'_>, room: &mut usize) -> record::Result<Target> {
+    fn load(l: &mut Loader<'_>, value_bytes_max: usize) -> record::Result<Target> {
         Ok(match l.tag() {
             0 => Target::Nothing,
             1 => Target::Log,
@@ -280,8 +281,8 @@ impl Target {
             4 => Target::File(l.number()),
             5 => Target::Directory { inode: l.number(), is_preopened: l.flag() },
             6 => {
-                let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(*room, "values"));
-                *room -= value.len();
+                let (key, value) =
+                    (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(value_bytes_max, "values"));
                 let truncations = [Truncation::Done, Truncation::Due, Truncation::Failed];
                 let truncation = *truncations.get(usize::from(l.tag())).ok_or(Damaged)?;
                 Target::Key(OpenKey { key, value, truncation })

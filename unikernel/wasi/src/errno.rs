@@ -9,6 +9,7 @@ pub(crate) enum Errno {
     Busy = 10,
     ConnRefused = 14,
     ConnReset = 15,
+    Dom = 18,
     Exist = 20,
     Fault = 21,
     Fbig = 22,

@@ -21,6 +21,7 @@ mod clock;
 mod config;
 mod descriptors;
 mod errno;
+mod exchange;
 mod files;
 mod heap;
 mod log;

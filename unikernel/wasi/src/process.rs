@@ -9,6 +9,7 @@ use base::Instant;
 use wasm::{CHUNK_BYTES, StackFrame, Stop, Trap};
 
 use crate::config::{Config, StartError};
+use crate::exchange::Exchange;
 use crate::heap;
 use crate::log::Log;
 use crate::meter::Usage;
@@ -16,7 +17,7 @@ use crate::program::Program;
 use crate::store::{Reply, ReplyError, Request, Ticket};
 use crate::streams::{StreamId, Streams};
 use crate::system::System;
-use crate::worker::{Phase, Worker};
+use crate::worker::{Phase, Task, Worker};
 
 /// What a process can do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,7 +119,6 @@ impl Process {
             }
             self.system.meter.cpu.spend(self.fuel_used() - before);
         }
-        self.attribute_store_call();
         self.status()
     }
 
@@ -148,31 +148,37 @@ impl Process {
 
     /// The next thing that it wants. Drain this after every call, also after the process has ended.
     pub fn poll_output(&mut self) -> Option<Output<'_>> {
-        self.system.store.poll_output().or_else(|| self.system.streams.poll_output())
+        let System { store, streams, .. } = &mut self.system;
+        let Some((ticket, request)) = store.poll_request() else { return streams.poll_output() };
+        // The owner traces the request now, when another worker may have the turn.
+        let assignment = asker(&mut self.workers, ticket).and_then(|it| it.task.assignment);
+        streams.serving = assignment.map(|it| it.client);
+        Some(Output::Store { ticket, request })
     }
 
-    /// Answers [`Output::Store`]. The process waits until then, so the owner must not wait forever.
+    /// Answers [`Output::Store`]. An instance waits until then, so the owner must not wait forever. The
+    /// requests of a pool may be answered in any order.
     ///
     /// # Errors
-    /// If this is not a reply to the pending request.
+    /// If this is not a reply to a pending request.
     pub fn handle_reply(
         &mut self,
         ticket: Ticket,
         reply: Reply<'_>,
         now: Instant,
     ) -> Result<(), ReplyError> {
-        let bytes = self.system.store.handle_reply(ticket, reply)?;
+        let store = &mut self.system.store;
+        let operation = store.request(ticket).ok_or(ReplyError::NotPending)?.operation;
+        // The worker may have ended meanwhile.
+        let mut unheard = Exchange::default();
+        let exchange =
+            asker(&mut self.workers, ticket).map_or(&mut unheard, |it| &mut it.task.exchange);
+        let bytes = exchange.handle_reply(operation, reply, store.value_bytes_max)?;
+        store.remove(ticket);
         self.system.advance(now);
         self.system.meter.note_in(bytes);
-        let user = self.system.store.user;
-        match self.workers.iter_mut().find(|worker| Some(worker.task.slot) == user) {
-            Some(worker) => worker.wake(),
-            // The worker has ended meanwhile, and others may wait for the store.
-            None => {
-                self.system.store.take_answer();
-                self.system.streams.has_changed = true;
-            }
-        }
+        let may_go_on = |it: &Task| it.call.wants_store || it.exchange.has_answer();
+        self.workers.iter_mut().filter(|it| may_go_on(&it.task)).for_each(Worker::wake);
         Ok(())
     }
 
@@ -226,12 +232,13 @@ impl Process {
     /// What it has used. This visits its descriptors, streams and inodes.
     pub fn usage(&self) -> Usage {
         let meter = &self.system.meter;
+        let exchanges: usize = self.workers.iter().map(|it| it.task.exchange.heap_bytes()).sum();
         Usage {
             fuel: self.fuel_used(),
             memory_bytes: self.workers.iter().map(Worker::written_bytes).sum(),
             table_bytes: self.workers.iter().map(Worker::table_bytes).sum(),
             file_bytes: (self.system.files.blocks.used() * CHUNK_BYTES) as u64,
-            system_bytes: self.system.heap_bytes() as u64,
+            system_bytes: (self.system.heap_bytes() + exchanges) as u64,
             bytes_in: meter.bytes_in,
             bytes_out: meter.bytes_out,
             unsupported_calls: meter.unsupported_calls,
@@ -276,6 +283,11 @@ impl Process {
             }
         }
     }
+}
+
+/// The worker that waits for the reply to a request.
+fn asker(workers: &mut [Worker], ticket: Ticket) -> Option<&mut Worker> {
+    workers.iter_mut().find(|worker| worker.task.exchange.ticket() == Some(ticket))
 }
 
 impl fmt::Debug for Process {

@@ -28,7 +28,7 @@ use crate::process::Process;
 use crate::program::Program;
 use crate::record::{Loader, Result, Saver, check};
 use crate::system::System;
-use crate::worker::{Call, Worker};
+use crate::worker::{Task, Worker};
 
 const MAGIC: &[u8; 4] = b"PSNP";
 const FORMAT_VERSION: u64 = 3;
@@ -84,13 +84,11 @@ impl Process {
         let s = saver.raw(MAGIC);
         if self.has_pool() {
             self.save_workers(s.number(POOL_FORMAT_VERSION))?;
+            self.system.save(s, &Task::default());
+            self.save_pool(s);
         } else {
             self.workers[0].save_execution(s.number(FORMAT_VERSION))?;
-        }
-        let call = if self.has_pool() { Call::default() } else { self.workers[0].task.call };
-        self.system.save(s, &call);
-        if self.has_pool() {
-            self.save_pool(s);
+            self.system.save(s, &self.workers[0].task);
         }
         let digest = Digest::of(s.written());
         s.raw(&digest.0);
@@ -153,22 +151,22 @@ impl Restorer {
         }
         let mut workers = Vec::new();
         if has_pool {
-            workers = Process::load_workers(l, &program, &mut chunks)?;
+            workers = Process::load_workers(l, &program, &mut chunks, &limits)?;
         } else {
             let worker = Worker::load_execution(l, chunks.take(&program, 0, 0)?)?;
             heap::push_exactly(&mut workers, worker)?;
         }
         l.outcome().and(check(!workers.is_empty(), "instance"))?;
         let files = Files::new(program.image.clone(), limits.inodes, blocks);
-        let mut call = Call::default();
-        let system = System::load(l, &mut call, files, &limits, now);
+        let mut task = Task::default();
+        let system = System::load(l, &mut task, files, &limits, now);
         l.outcome()?;
         let mut process = Process { program, workers, current: 0, system: system? };
         if has_pool {
             process.load_pool(l)?;
             l.outcome()?;
         } else {
-            process.workers[0].task.call = call;
+            process.workers[0].task = task;
             process.system.meter.instruction_fuel = process.worker().instance.fuel_used();
         }
         // Hashing comes last: until it is parsed, only the sender bounds the length of the record.

@@ -1,17 +1,13 @@
-//! Requests to the replicated store. A process waits for each, so it has at most one.
+//! Requests to the replicated store. A worker waits for each, so it has at most one.
 
 use alloc::vec::Vec;
 
-use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX};
+use base::limits::{KEY_MAX_BYTES, WASI_INSTANCES_MAX};
 use wasm::SnapshotError::Damaged;
 
 use crate::config::Limits;
-use crate::errno::{Errno, require};
-use crate::files::is_key;
 use crate::heap::{self, OutOfMemory};
-use crate::process::Output;
 use crate::record::{self, Loader, Saver};
-use crate::worker::Slot;
 
 /// Numbers the requests of a process from 1, on any machine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -22,13 +18,13 @@ pub struct Ticket(pub u64);
 pub struct Request {
     /// What to do.
     pub operation: Operation,
-    /// The key; for [`Operation::List`], the cursor.
+    /// The key, which may contain any bytes; or what the operation says.
     pub key: Vec<u8>,
     /// The bytes to write, if any.
     pub value: Vec<u8>,
 }
 
-/// What to do with a key. Each can also be answered with one of the three failures.
+/// What to do with a key. Each can also be answered with one of the failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Read it: [`Reply::Value`] or [`Reply::Missing`].
@@ -43,8 +39,19 @@ pub enum Operation {
     Overwrite(u32),
     /// Remove it: [`Reply::Done`] or [`Reply::Missing`].
     Delete,
-    /// Continue a listing of all keys, or begin one if the cursor is empty: [`Reply::Keys`].
+    /// Continue a listing of all keys from the cursor in `key`, or begin one if that is empty:
+    /// [`Reply::Keys`].
     List,
+    /// Look whether it exists: [`Reply::Done`] or [`Reply::Missing`].
+    Exists,
+    /// Add to its number, as `INCRBY` does: [`Reply::Number`] or [`Reply::NoNumber`].
+    Add(i64),
+    /// Read its version, which changes with every write and is 0 for a missing key: [`Reply::Number`].
+    Version,
+    /// Replace its value if it still has this version: [`Reply::Done`] or [`Reply::Changed`].
+    Swap(u64),
+    /// List the keys that match the pattern in `key` from this cursor on, as `SCAN` does: [`Reply::Keys`].
+    Scan(u64),
 }
 
 /// The outcome of a [`Request`].
@@ -56,11 +63,18 @@ pub enum Reply<'a> {
     Value(&'a [u8]),
     /// A page of a listing.
     Keys {
-        /// At most [`WASI_LISTED_KEYS_MAX`], in any order. There may be none.
+        /// In any order. There may be none. [`Operation::List`] takes at most
+        /// [`WASI_LISTED_KEYS_MAX`](base::limits::WASI_LISTED_KEYS_MAX).
         keys: &'a [&'a [u8]],
         /// The cursor for the next page, no longer than a key. It is empty after the last page.
         cursor: &'a [u8],
     },
+    /// A sum or a version.
+    Number(i64),
+    /// The value is no integer, or the sum would overflow. The key is unchanged: `EDOM`.
+    NoNumber,
+    /// The key has another version, which it keeps: `EBUSY`.
+    Changed,
     /// There is no such key.
     Missing,
     /// The key exists, and is unchanged.
@@ -86,205 +100,112 @@ pub enum ReplyError {
     Mismatch,
 }
 
-/// The errors that a reply can turn into.
-const FAILURES: [Errno; 8] = [
-    Errno::NoEnt,
-    Errno::Exist,
-    Errno::NoSpc,
-    Errno::Acces,
-    Errno::Io,
-    Errno::Fbig,
-    Errno::NoMem,
-    Errno::NetDown,
-];
-
-#[derive(Default)]
-enum Exchange {
-    #[default]
-    Idle,
-    Asked(Request),
-    Answered(Result<Vec<u8>, Errno>),
-}
-
-#[derive(Default)]
+/// The requests of all workers that have no reply yet.
 pub(crate) struct Store {
-    /// Of the latest request.
-    ticket: u64,
-    exchange: Exchange,
-    /// Whether the owner has seen the request. This is not saved.
-    is_reported: bool,
-    pub(crate) page: Page,
-    /// The worker whose pending call may use the exchange and the page. Others wait until that call is over.
-    pub(crate) user: Option<Slot>,
-    /// The size of the largest value that the process can have open.
+    /// The number of the latest request.
+    last_ticket: u64,
+    /// Invariant: sorted by ticket. A request stays here even if its worker has ended.
+    pending: Vec<(Ticket, Request)>,
+    /// How many of those the owner has seen. This is not saved.
+    reported: usize,
+    /// The size of the largest value that a worker can have open.
     pub(crate) value_bytes_max: usize,
-}
-
-/// The current page of a listing of `/kv`. The default is the empty page before the first one.
-#[derive(Default)]
-pub(crate) struct Page {
-    /// How many keys came before it.
-    pub(crate) first: u64,
-    pub(crate) keys: Vec<Vec<u8>>,
-    pub(crate) cursor: Vec<u8>,
-    pub(crate) is_last: bool,
 }
 
 impl Store {
     pub(crate) fn new(limits: &Limits) -> Store {
-        Store { value_bytes_max: limits.value_bytes(), ..Store::default() }
-    }
-
-    /// Whether a worker could [claim](Self::claim) it. The request of an ended worker is awaited first.
-    pub(crate) fn is_free(&self) -> bool {
-        self.user.is_none() && !self.is_waiting()
-    }
-
-    /// Reserves it for the pending call of a worker, if that is possible now.
-    pub(crate) fn claim(&mut self, slot: Slot) -> bool {
-        if self.is_free() {
-            self.user = Some(slot);
-        }
-        self.user == Some(slot)
-    }
-
-    /// Ends the reservation of a worker, and returns whether it had one.
-    pub(crate) fn leave(&mut self, slot: Slot) -> bool {
-        let was_user = self.user.take_if(|user| *user == slot).is_some();
-        if was_user && !self.is_waiting() {
-            self.exchange = Exchange::Idle;
-        }
-        was_user
-    }
-
-    /// Whether this worker waits for a reply.
-    pub(crate) fn keeps_waiting(&self, slot: Slot) -> bool {
-        self.is_waiting() && self.user == Some(slot)
+        let value_bytes_max = limits.value_bytes();
+        Store { last_ticket: 0, pending: Vec::new(), reported: 0, value_bytes_max }
     }
 
     pub(crate) fn is_waiting(&self) -> bool {
-        matches!(self.exchange, Exchange::Asked(_))
+        !self.pending.is_empty()
     }
 
-    pub(crate) fn ask(&mut self, request: Request) {
-        self.ticket += 1;
-        self.exchange = Exchange::Asked(request);
-        self.is_reported = false;
+    /// Whether it takes a further request, of any size. The owner has copies of all that are pending.
+    pub(crate) fn has_room(&self) -> bool {
+        let bytes: usize = self.pending.iter().map(|(_, request)| request.value.len()).sum();
+        self.pending.len() < WASI_INSTANCES_MAX && bytes < self.value_bytes_max
     }
 
-    /// Ends the exchange, and returns its answer if there is one.
-    pub(crate) fn take_answer(&mut self) -> Option<Result<Vec<u8>, Errno>> {
-        let Exchange::Answered(answer) = core::mem::take(&mut self.exchange) else { return None };
-        Some(answer)
+    pub(crate) fn ask(&mut self, request: Request) -> Result<Ticket, OutOfMemory> {
+        let ticket = Ticket(self.last_ticket + 1);
+        heap::push(&mut self.pending, (ticket, request))?;
+        self.last_ticket = ticket.0;
+        Ok(ticket)
     }
 
-    pub(crate) fn poll_output(&mut self) -> Option<Output<'_>> {
-        let Exchange::Asked(request) = &self.exchange else { return None };
-        let is_new = !core::mem::replace(&mut self.is_reported, true);
-        is_new.then_some(Output::Store { ticket: Ticket(self.ticket), request })
+    /// The oldest request that the owner has not seen.
+    pub(crate) fn poll_request(&mut self) -> Option<(Ticket, &Request)> {
+        let (ticket, request) = self.pending.get(self.reported)?;
+        self.reported += 1;
+        Some((*ticket, request))
     }
 
-    /// Returns the number of bytes that the reply has brought.
-    pub(crate) fn handle_reply(
-        &mut self,
-        ticket: Ticket,
-        reply: Reply<'_>,
-    ) -> Result<usize, ReplyError> {
-        use Operation::{Append, Create, Delete, Get, List, Overwrite, Put};
-        let operation = match &self.exchange {
-            Exchange::Asked(request) if ticket.0 == self.ticket => request.operation,
-            _ => return Err(ReplyError::NotPending),
-        };
-        let (answer, bytes) = match (operation, reply) {
-            (Put | Create | Append | Overwrite(_) | Delete, Reply::Done) => (Ok(Vec::new()), 0),
-            (Get, Reply::Value(value)) => {
-                let fits = require(value.len() <= self.value_bytes_max, Errno::Fbig);
-                (fits.and_then(|()| Ok(heap::copy(value)?)), value.len())
-            }
-            (List, Reply::Keys { keys, cursor })
-                if keys.len() <= WASI_LISTED_KEYS_MAX && cursor.len() <= KEY_MAX_BYTES =>
-            {
-                let answer = self.page.turn(keys, cursor).map(|()| Vec::new());
-                (answer.map_err(Errno::from), keys.iter().map(|key| key.len()).sum())
-            }
-            (Get | Delete, Reply::Missing) => (Err(Errno::NoEnt), 0),
-            (Create, Reply::Exists) => (Err(Errno::Exist), 0),
-            (_, Reply::Full) => (Err(Errno::NoSpc), 0),
-            (_, Reply::Denied) => (Err(Errno::Acces), 0),
-            (_, Reply::Unavailable) => (Err(Errno::NetDown), 0),
-            (_, Reply::Unknown) => (Err(Errno::Io), 0),
-            _ => return Err(ReplyError::Mismatch),
-        };
-        self.exchange = Exchange::Answered(answer);
-        Ok(bytes)
+    pub(crate) fn request(&self, ticket: Ticket) -> Option<&Request> {
+        self.position(ticket).map(|index| &self.pending[index].1)
+    }
+
+    /// Forgets a request that has been answered.
+    pub(crate) fn remove(&mut self, ticket: Ticket) {
+        if let Some(index) = self.position(ticket) {
+            self.pending.remove(index);
+            self.reported -= usize::from(index < self.reported);
+        }
+    }
+
+    fn position(&self, ticket: Ticket) -> Option<usize> {
+        self.pending.iter().position(|(pending, _)| *pending == ticket)
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let exchange = match &self.exchange {
-            Exchange::Asked(request) => request.key.capacity() + request.value.capacity(),
-            Exchange::Answered(Ok(value)) => value.capacity(),
-            _ => 0,
-        };
-        exchange
-            + self.page.cursor.capacity()
-            + self.page.keys.iter().map(Vec::capacity).sum::<usize>()
+        self.pending.iter().map(|(_, it)| it.key.capacity() + it.value.capacity()).sum()
     }
 
+    /// Without the requests, whose place in the record depends on whether the process has a pool.
     pub(crate) fn save(&self, s: &mut Saver) {
-        s.number(self.ticket);
-        match &self.exchange {
-            Exchange::Idle => s.tag(0),
-            Exchange::Asked(request) => request.save(s.tag(1)),
-            Exchange::Answered(Ok(value)) => s.tag(2).bytes(value),
-            Exchange::Answered(Err(errno)) => s.tag(3).tag(*errno as u8),
-        };
-        let page = &self.page;
-        s.number(page.first).bytes(&page.cursor).flag(page.is_last).count(page.keys.len());
-        page.keys.iter().fold(s, |s, key| s.bytes(key));
+        s.number(self.last_ticket);
     }
 
-    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> record::Result<Store> {
-        let value_bytes_max = limits.value_bytes();
-        let ticket = l.counter();
-        let exchange = match l.tag() {
-            0 => Exchange::Idle,
-            1 => Exchange::Asked(Request::load(l, value_bytes_max)?),
-            2 => Exchange::Answered(Ok(l.bytes(value_bytes_max, "values"))),
-            3 => {
-                let number = l.tag();
-                Exchange::Answered(Err(*FAILURES
-                    .iter()
-                    .find(|it| **it as u8 == number)
-                    .ok_or(Damaged)?))
-            }
-            _ => return Err(Damaged),
-        };
-        let first = l.counter();
-        let cursor = l.bytes(KEY_MAX_BYTES, "keys");
-        let mut page = Page { first, keys: Vec::new(), cursor, is_last: l.flag() };
-        for _ in 0..l.count(WASI_LISTED_KEYS_MAX, "keys") {
-            heap::push(&mut page.keys, l.bytes(KEY_MAX_BYTES, "keys"))?;
-        }
-        // The record of a pool names the user later.
-        let user = (!matches!(exchange, Exchange::Idle)).then_some(0);
-        Ok(Store { ticket, exchange, is_reported: false, page, user, value_bytes_max })
+    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> Store {
+        Store { last_ticket: l.counter(), ..Store::new(limits) }
     }
-}
 
-impl Page {
-    fn turn(&mut self, listed: &[&[u8]], cursor: &[u8]) -> Result<(), OutOfMemory> {
-        let mut keys = Vec::new();
-        for key in listed.iter().filter(|key| is_key(key)) {
-            heap::push(&mut keys, heap::copy(key)?)?;
+    /// Saves the request of a process without a pool, if it has one. That is always the latest one.
+    pub(crate) fn save_only_request(&self, s: &mut Saver) {
+        self.pending.iter().for_each(|(_, request)| request.save(s));
+    }
+
+    pub(crate) fn load_only_request(&mut self, l: &mut Loader<'_>) -> record::Result<Ticket> {
+        let ticket = Ticket(self.last_ticket);
+        self.load_request(l, ticket).map(|()| ticket)
+    }
+
+    /// Saves the requests of a pool.
+    pub(crate) fn save_requests(&self, s: &mut Saver) {
+        s.count(self.pending.len());
+        self.pending.iter().for_each(|(ticket, request)| request.save(s.number(ticket.0)));
+    }
+
+    pub(crate) fn load_requests(&mut self, l: &mut Loader<'_>) -> record::Result<()> {
+        record::check(self.pending.is_empty(), "request to the store")?;
+        for _ in 0..l.count(WASI_INSTANCES_MAX, "requests to the store") {
+            let ticket = Ticket(l.counter());
+            self.load_request(l, ticket)?;
         }
-        let first = self.first + self.keys.len() as u64;
-        *self = Page { first, keys, cursor: heap::copy(cursor)?, is_last: cursor.is_empty() };
         Ok(())
+    }
+
+    fn load_request(&mut self, l: &mut Loader<'_>, ticket: Ticket) -> record::Result<()> {
+        let request = Request::load(l, self.value_bytes_max)?;
+        let is_later = self.pending.last().is_none_or(|(before, _)| *before < ticket);
+        record::check(is_later && ticket.0 <= self.last_ticket, "request to the store")?;
+        Ok(heap::push(&mut self.pending, (ticket, request))?)
     }
 }
 
 impl Request {
-    fn save<'a>(&self, s: &'a mut Saver) -> &'a mut Saver {
+    fn save(&self, s: &mut Saver) {
         match self.operation {
             Operation::Get => s.tag(0),
             Operation::Put => s.tag(1),
@@ -293,8 +214,13 @@ impl Request {
             Operation::Overwrite(offset) => s.tag(4).number(offset.into()),
             Operation::Delete => s.tag(5),
             Operation::List => s.tag(6),
+            Operation::Exists => s.tag(7),
+            Operation::Add(delta) => s.tag(8).number(delta.cast_unsigned()),
+            Operation::Version => s.tag(9),
+            Operation::Swap(version) => s.tag(10).number(version),
+            Operation::Scan(cursor) => s.tag(11).number(cursor),
         };
-        s.bytes(&self.key).bytes(&self.value)
+        s.bytes(&self.key).bytes(&self.value);
     }
 
     fn load(l: &mut Loader<'_>, value_bytes_max: usize) -> record::Result<Request> {
@@ -306,10 +232,14 @@ impl Request {
             4 => Operation::Overwrite(l.count(value_bytes_max, "values") as u32),
             5 => Operation::Delete,
             6 => Operation::List,
+            7 => Operation::Exists,
+            8 => Operation::Add(l.number().cast_signed()),
+            9 => Operation::Version,
+            10 => Operation::Swap(l.number()),
+            11 => Operation::Scan(l.number()),
             _ => return Err(Damaged),
         };
         let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(value_bytes_max, "values"));
-        record::check(operation == Operation::List || is_key(&key), "key")?;
         Ok(Request { operation, key, value })
     }
 }

@@ -8,6 +8,7 @@ use base::limits::WASI_STRINGS_MAX_BYTES;
 use crate::clock::Clock;
 use crate::config::{self, Config, Limits, StartError};
 use crate::descriptors::{Descriptor, Descriptors, Target};
+use crate::exchange::Exchange;
 use crate::files::{Blocks, Files, Inode};
 use crate::log::Log;
 use crate::meter::Meter;
@@ -17,7 +18,7 @@ use crate::random::Random;
 use crate::record::{self, Loader, Saver, check};
 use crate::store::Store;
 use crate::streams::Streams;
-use crate::worker::{Call, Slot};
+use crate::worker::{Call, Task};
 
 pub(crate) struct System {
     /// Each string ends with a NUL.
@@ -65,13 +66,6 @@ impl System {
         self.meter.bandwidth.refill(elapsed);
     }
 
-    /// A worker's call is over, so another worker may use the store.
-    pub(crate) fn leave_store(&mut self, slot: Slot) {
-        if self.store.leave(slot) && self.streams.is_pooled() {
-            self.streams.has_changed = true;
-        }
-    }
-
     /// Frees what a closed descriptor referred to.
     pub(crate) fn release(&mut self, descriptor: Descriptor, resets: bool) {
         match descriptor.target {
@@ -104,24 +98,25 @@ impl System {
             + self.pool.heap_bytes()
     }
 
-    /// `call` is that of the only worker. A pool saves the calls with its workers.
-    pub(crate) fn save(&mut self, s: &mut Saver, call: &Call) {
+    /// `task` is that of the only worker. A pool saves the tasks with its workers.
+    pub(crate) fn save(&mut self, s: &mut Saver, task: &Task) {
         s.bytes(&self.arguments).bytes(&self.environment);
         s.number(self.clock.monotonic).number(self.clock.origin);
         s.raw(&self.random.seed).number(self.random.counter);
-        call.save(s);
+        task.call.save(s);
         self.meter.save(s);
         self.log.save(s);
         self.descriptors.save(s);
         self.streams.save(s);
         self.store.save(s);
+        task.exchange.save(s, &|s, _| self.store.save_only_request(s));
         self.files.save(s);
     }
 
     /// `files` has only its blocks so far. The result has yet to be [checked](Self::check).
     pub(crate) fn load(
         l: &mut Loader<'_>,
-        call: &mut Call,
+        task: &mut Task,
         files: Files,
         limits: &Limits,
         now: Instant,
@@ -130,7 +125,7 @@ impl System {
         let environment = l.bytes(WASI_STRINGS_MAX_BYTES, "the environment");
         let clock = Clock { monotonic: l.number(), origin: l.number(), anchor: now };
         let random = Random { seed: l.digest().0, counter: l.counter() };
-        *call = Call::load(l);
+        task.call = Call::load(l);
         let mut system = System {
             arguments,
             environment,
@@ -141,10 +136,12 @@ impl System {
             log_bytes: limits.log_bytes,
             descriptors: Descriptors::load(l, limits)?,
             streams: Streams::load(l, limits)?,
-            store: Store::load(l, limits)?,
+            store: Store::load(l, limits),
             files,
             pool: Pool::new(limits),
         };
+        let load_request = &mut |l: &mut Loader<'_>| system.store.load_only_request(l);
+        task.exchange = Exchange::load(l, limits.value_bytes(), load_request)?;
         system.files.load(l)?;
         Ok(system)
     }

@@ -6,11 +6,14 @@
 //! 8    the arguments, 8 bytes each
 //! ```
 
+mod store;
+
 use alloc::rc::Rc;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use base::Instant;
+pub use store::Store;
 use wasm::{Chunks, Module};
 
 use crate::calls::FUNCTIONS;

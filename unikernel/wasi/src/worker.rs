@@ -7,7 +7,8 @@ use wasm::SnapshotError::Damaged;
 use wasm::{Instance, InstantiateError, Stop, Value};
 
 use crate::calls::{Arguments, Context, Halt};
-use crate::pool::Assignment;
+use crate::exchange::Exchange;
+use crate::pool::{Assignment, Slots};
 use crate::program::Program;
 use crate::record::{self, COUNTER_MAX, Loader, Saver, check};
 use crate::system::System;
@@ -47,6 +48,7 @@ pub(crate) struct Task {
     pub(crate) call: Call,
     /// The request that the worker is serving for a pool.
     pub(crate) assignment: Option<Assignment>,
+    pub(crate) exchange: Exchange,
 }
 
 /// How far the pending call has come. Its arguments are still on the instance's stack, and it is entered
@@ -65,7 +67,7 @@ pub(crate) struct Call {
     pub(crate) deadline: u64,
     /// Whether it has found no connection at the listener of a pool.
     pub(crate) wants_connection: bool,
-    /// Whether it has found the store in use by another worker.
+    /// Whether it waits because the other workers have too many requests to the store.
     pub(crate) wants_store: bool,
 }
 
@@ -84,7 +86,7 @@ impl Worker {
     /// In how many nanoseconds it can go on, or `None` if it waits only to be woken.
     pub(crate) fn delay(&self, system: &System) -> Option<u64> {
         let call = &self.task.call;
-        if system.store.keeps_waiting(self.task.slot) {
+        if self.task.exchange.ticket().is_some() {
             None
         } else if call.is_blocked {
             let deadline = Some(call.deadline).filter(|it| *it != u64::MAX)?;
@@ -96,6 +98,11 @@ impl Worker {
 
     pub(crate) fn can_run(&self, system: &System) -> bool {
         self.delay(system) == Some(0)
+    }
+
+    /// Whether it neither serves a request nor holds a connection. `busy` are the workers with clients.
+    pub(crate) fn is_free(&self, busy: Slots) -> bool {
+        self.task.assignment.is_none() && !busy.has(self.task.slot)
     }
 
     /// Has its pending call entered again.
@@ -162,7 +169,7 @@ impl Worker {
             }
         };
         self.task.call = Call::default();
-        system.leave_store(self.task.slot);
+        self.task.exchange.end_call();
         if let (Some(errno), Some(_)) = (errno, import) {
             self.instance.resume(&[Value::I32(errno)]).expect("the program was checked");
         }
@@ -197,8 +204,9 @@ impl Worker {
     pub(crate) fn check(&self, system: &System) -> record::Result<()> {
         let has_call = matches!(self.phase, Phase::Exiting(_))
             || matches!(self.instance.status(), Stop::HostCall { .. });
-        let is_blocked = self.task.call.is_blocked || system.store.keeps_waiting(self.task.slot);
-        check(has_call || !is_blocked, "pending call")?;
+        let ticket = self.task.exchange.ticket();
+        check(has_call || !(self.task.call.is_blocked || ticket.is_some()), "pending call")?;
+        check(ticket.is_none_or(|it| system.store.request(it).is_some()), "pending call")?;
         let has_trapped = matches!(self.instance.status(), Stop::Trap(_));
         check(!has_trapped || system.descriptors.end() == 0, "descriptor")?;
         check(self.instance.fuel_used() < COUNTER_MAX, "counter")

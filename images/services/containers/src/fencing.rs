@@ -1,8 +1,8 @@
 //! Keeps a replica whose epoch has ended from having any effect, even if it runs on because its node's clock
 //! has stood still.
 //!
-//! - A write to `/kv` goes through the log with its epoch, which is checked when the write is applied.
-//! - A read of `/kv` and a new stream to a service wait for a linearizable read that shows the epoch.
+//! - A write to the store goes through the log with its epoch, which is checked when the write is applied.
+//! - A read of a key and a new stream to a service wait for a linearizable read that shows the epoch.
 //! - The client ends of [tunnels](super::tunnels) drop what an old epoch sends.
 //!
 //! A replica that keeps running without a majority is kept only from the store.
@@ -17,10 +17,10 @@ use base::{Instant, LiteMap, limits};
 use bytes::Bytes;
 use kvproto::command::{Command, Write};
 use sched::{Epoch, Name, NodeKey};
-use service::{Effect, ErrorCode, Outcome, Owner, ServiceError};
+use service::{Effect, Outcome, Owner};
 
 use super::ids::{ProgramStream, RunId};
-use super::keys::Access;
+use super::keys::{Access, DENIED};
 use super::outbox::{Awaited, Outbox};
 use super::{Containers, keys};
 
@@ -29,7 +29,6 @@ const WRITE: u8 = 0xff;
 /// Programs get a quarter of the writes that a node has in progress, so the scheduler's always find room.
 const WRITES_MAX: usize = limits::KV_WRITES_IN_FLIGHT_MAX / 4;
 const WRITES_MAX_BYTES: usize = limits::KV_WRITES_IN_FLIGHT_MAX_BYTES / 4;
-const DENIED: ServiceError = ServiceError::new(ErrorCode::Invalid, "the store does not take this");
 
 /// A write that waits for room.
 struct QueuedWrite {
@@ -40,7 +39,7 @@ struct QueuedWrite {
 /// The requests of programs that wait for the log.
 #[derive(Default)]
 pub(super) struct Fences {
-    /// Oldest first. A program has at most one.
+    /// Oldest first. A program has at most one for each instance that it may have.
     writes: VecDeque<QueuedWrite>,
     /// The number of proposed writes without an outcome. Invariant: at most [`WRITES_MAX`].
     proposed: usize,
@@ -146,6 +145,8 @@ impl Containers {
             );
         }
         keys::answer(&mut run.process, access.ticket, access.operation, &outcome, now);
+        // Many instances may get large values before the program's next turn.
+        run.shrink_pool();
     }
 
     /// Opens a stream to a service, if the read has succeeded and shows its program as the owner.

@@ -37,25 +37,27 @@ pub(super) struct Identities {
 }
 
 impl Identities {
-    /// Allows a command for `/kv`, if the container's user may give it.
+    /// Allows a command for a program, if the container's user may give it. An operation needs the
+    /// permissions of the commands that could do the same, so [`Self::check`] has few to compare.
     pub(super) fn grant(
         &self,
         template: &Template,
         operation: Operation,
         command: &Command,
     ) -> Option<Grant> {
-        let permission = match operation {
-            Operation::Get => GET,
-            Operation::Put | Operation::Create => SET,
-            Operation::Append => APPEND,
-            Operation::Overwrite(_) => SET_RANGE,
-            Operation::Delete => DEL,
-            Operation::List => SCAN,
+        let needs: &[Permission] = match operation {
+            Operation::Get | Operation::Exists | Operation::Version => &[GET],
+            Operation::Put | Operation::Create | Operation::Swap(_) => &[SET],
+            Operation::Add(_) => &[GET, SET],
+            Operation::Append => &[APPEND],
+            Operation::Overwrite(_) => &[SET_RANGE],
+            Operation::Delete => &[DEL],
+            Operation::List | Operation::Scan(_) => &[SCAN],
         };
         let policy = &self.state.policy;
         let caller = policy.caller(policy.named(user_of(template))?.login)?;
         caller
-            .has(|it| it.allow(&permission) && command.check(it, false).is_ok())
+            .has(|it| needs.iter().all(|need| it.allow(need)) && command.check(it, false).is_ok())
             .then_some(caller.grant)
     }
 

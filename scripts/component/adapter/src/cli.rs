@@ -37,14 +37,21 @@ fn items(strings: &[u8]) -> impl Iterator<Item = &[u8]> {
     strings.split_inclusive(|byte| *byte == 0).map(|item| &item[..item.len() - 1])
 }
 
+/// The environment, for [`variables`].
+pub fn environment() -> Vec<u8> {
+    strings(system::environ_sizes_get, system::environ_get)
+}
+
+/// The name and the value of each variable.
+pub fn variables(environment: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    items(environment).filter_map(|item| split_at_byte(item, b'='))
+}
+
 exports! { "wasi:cli/environment":
     "get-arguments"() -> memory {
         give_list(items(&strings(system::args_sizes_get, system::args_get)).collect())
     }
-    "get-environment"() -> memory {
-        let all = strings(system::environ_sizes_get, system::environ_get);
-        give_list(items(&all).filter_map(|item| split_at_byte(item, b'=')).collect())
-    }
+    "get-environment"() -> memory { give_list(variables(&environment()).collect()) }
     "initial-cwd"() -> memory { Some("/") }
 }
 

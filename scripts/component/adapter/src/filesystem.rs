@@ -66,6 +66,12 @@ impl Drop for File {
 }
 
 impl File {
+    fn root() -> Option<File> {
+        let fd = (*system::ROOT.get())?;
+        let flags = READ | MUTATE_DIRECTORY;
+        Some(File { fd, kind: DIRECTORY, flags, is_writable_key: false, owner: Owner::Nobody })
+    }
+
     /// Its descriptor, for any use that must see or follow the earlier writes to keys.
     fn fd(&self) -> u32 {
         keys::settle();
@@ -181,6 +187,10 @@ struct Listing {
 }
 
 impl Listing {
+    fn new(directory: Rc<File>) -> Listing {
+        Listing { directory, cookie: 0, entries: Vec::new() }
+    }
+
     fn next(&mut self) -> Result<Option<(u8, Vec<u8>)>> {
         loop {
             match self.take_entry() {
@@ -207,6 +217,25 @@ impl Listing {
         self.cookie = cookie;
         Some(((details >> 32) as u8, name))
     }
+}
+
+/// Opens a path below the root directory for the adapter itself.
+fn open_to_read(path: &[u8]) -> Result<Rc<File>> {
+    let path = Slice { at: address(path), length: path.len() as u32 };
+    Ok(File::root().ok_or(Errno::NOENT)?.open(0, path, 0, READ)?.0)
+}
+
+/// The contents of a file. The path is relative to the root directory.
+pub fn read_file(path: &[u8]) -> Result<Vec<u8>> {
+    let file = open_to_read(path)?;
+    let [_, _, _, _, size, ..] = system::fd_filestat_get(file.fd)?;
+    system::read(file.fd, size as usize, None)
+}
+
+/// The names in a directory. The path is relative to the root directory.
+pub fn list_directory(path: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let mut listing = Listing::new(open_to_read(path)?);
+    core::iter::from_fn(|| listing.next().transpose()).map(|entry| Ok(entry?.1)).collect()
 }
 
 fn names(read: &dyn Fn(u32) -> Result<usize>) -> Result<Vec<u8>> {
@@ -244,10 +273,7 @@ fn timestamp(case: u32, seconds: u64, nanos: u32) -> Result<(u64, u32)> {
 
 exports! { "wasi:filesystem/preopens":
     "get-directories"() -> memory {
-        let root = *system::ROOT.get();
-        let flags = READ | MUTATE_DIRECTORY;
-        let open = |fd| File { fd, kind: DIRECTORY, flags, is_writable_key: false, owner: Owner::Nobody };
-        give_list(root.map(|fd| (own(open(fd)), "/")).into_iter().collect())
+        give_list(File::root().map(|root| (own(root), "/")).into_iter().collect())
     }
 }
 
@@ -340,7 +366,7 @@ exports! { "wasi:filesystem/types":
 
     "[method]descriptor.read-directory"(directory: Rc<File>) -> memory {
         match directory.kind {
-            DIRECTORY => Ok(own(RefCell::new(Listing { directory, cookie: 0, entries: Vec::new() }))),
+            DIRECTORY => Ok(own(RefCell::new(Listing::new(directory)))),
             _ => Err(Errno::NOTDIR),
         }
     }

@@ -10,13 +10,21 @@ use crate::memory::address;
 pub struct Errno(pub u8);
 
 impl Errno {
+    pub const ACCES: Errno = Errno(2);
     pub const AGAIN: Errno = Errno(6);
     pub const BADF: Errno = Errno(8);
+    pub const BUSY: Errno = Errno(10);
     pub const CONNREFUSED: Errno = Errno(14);
+    pub const DOM: Errno = Errno(18);
+    pub const FBIG: Errno = Errno(22);
     pub const ILSEQ: Errno = Errno(25);
     pub const ISDIR: Errno = Errno(31);
     pub const MFILE: Errno = Errno(33);
+    pub const NAMETOOLONG: Errno = Errno(37);
+    pub const NETDOWN: Errno = Errno(38);
     pub const NOBUFS: Errno = Errno(42);
+    pub const NOENT: Errno = Errno(44);
+    pub const NOSPC: Errno = Errno(51);
     pub const NOTDIR: Errno = Errno(54);
     pub const OVERFLOW: Errno = Errno(61);
     pub const PIPE: Errno = Errno(64);

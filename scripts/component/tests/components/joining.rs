@@ -1,7 +1,9 @@
 //! What the joiner makes of small components, and what it refuses.
 
+use component::STORE_SECTION;
 use wasi::Status;
 
+use crate::guest::COMMAND;
 use crate::support::{Node, binary, join};
 
 const LINKED: &str = include_str!("linked.wat");
@@ -44,6 +46,17 @@ fn other_versions_and_types_are_refused() {
         let error = join(&binary(&text)).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn only_a_component_that_uses_the_store_is_marked_and_gets_the_code_for_that() {
+    let has = |module: &[u8], text: &str| memchr::memmem::find(module, text.as_bytes()).is_some();
+    let plain = join(&binary(LINKED)).unwrap();
+    assert!(!has(&plain, STORE_SECTION) && !has(&plain, "draft#[method]bucket"));
+    assert!(has(&COMMAND[..32], STORE_SECTION) && has(&COMMAND, "draft#[method]bucket"));
+    let with_path = LINKED.replace("1 3)", r#"1 3) (data (i32.const 60000) "/kv/a")"#);
+    assert!(has(&join(&binary(&with_path)).unwrap()[..32], STORE_SECTION));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod commands;
 mod guest;
 mod http;
+mod interfaces;
 mod joining;
 mod pools;
 mod support;

@@ -1,15 +1,14 @@
 //! Several instances of a handler in one process, and handlers that fail.
 
+use base::limits::WASI_INSTANCES_MAX;
 use base::{Duration, Prng};
-use wasi::{
-    Archive, Capture, Limits, PoolLimits, Reply, Restorer, Status, StreamId, Ticket, testing,
-};
+use wasi::{Archive, Capture, Limits, PoolLimits, Restorer, Status, StreamId, testing};
 use wasm::Chunks;
 
 use crate::guest::{HANDLER, handler_with_data};
 use crate::support::{Node, get, ok};
 
-fn pool(instances: usize, memory_bytes: u64) -> Node {
+pub fn pool(instances: usize, memory_bytes: u64) -> Node {
     Node::with_pool(&HANDLER, &[], Some(PoolLimits { instances: Some(instances), memory_bytes }))
 }
 
@@ -185,18 +184,54 @@ fn the_pool_stays_within_its_memory_and_only_a_hog_is_ended() {
 
 #[test]
 #[ignore = "needs scripts/image --adapter --adapter-guest"]
-fn instances_take_turns_at_the_store_even_if_one_is_ended() {
+fn a_slow_request_to_the_store_holds_up_no_other_instance_even_if_its_own_is_ended() {
     let mut node = pool(3, u64::MAX);
-    node.reply = None;
+    node.held = Some(Vec::new());
     let clients = [1, 2, 3].map(|length| node.ask(&get(&format!("/put/{length}"))).0);
+    node.release(2);
+    assert_eq!(node.receive(clients[2]), ok("true"));
     node.process.streams_mut().abort(clients[0]);
     node.settle();
+    node.migrates = true;
     node.pass_ms(60_000);
-    assert_eq!((node.writes.len(), instances(&node)), (1, 2));
-    node.reply = Some(Reply::Done);
-    node.process.handle_reply(Ticket(1), Reply::Done, node.now).unwrap();
-    assert_eq!([node.receive(clients[1]), node.receive(clients[2])], [ok("true"), ok("true")]);
-    assert_eq!(node.writes.len(), 3);
+    assert_eq!((node.held_count(), instances(&node)), (2, 2));
+    node.release(1);
+    assert_eq!(node.receive(clients[1]), ok("true"));
+    assert!(node.process.awaits_store(), "a migration must wait for the ended instance's request");
+    node.release(0);
+    assert_eq!((node.writes.len(), node.process.awaits_store()), (3, false));
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn the_pending_requests_to_the_store_are_bounded_in_size() {
+    for (length, pending) in [((1 << 19) - 1, 3), (1 << 19, 2)] {
+        let mut node = pool(4, u64::MAX);
+        node.held = Some(Vec::new());
+        let clients = [(); 4].map(|()| node.ask(&get(&format!("/put/{length}"))).0);
+        assert_eq!(node.held_count(), pending);
+        // Together, the open values exceed the limit, which applies to each instance.
+        (0..4).for_each(|_| node.release(0));
+        assert!(clients.iter().all(|client| node.receive(*client) == ok("true")));
+    }
+}
+
+#[test]
+#[ignore = "needs scripts/image --adapter --adapter-guest"]
+fn the_pending_requests_of_ended_instances_are_bounded_in_number() {
+    let mut node = pool(1, u64::MAX);
+    node.held = Some(Vec::new());
+    for _ in 0..WASI_INSTANCES_MAX {
+        let (client, _) = node.ask(&get("/increment"));
+        assert!(node.process.end_an_instance());
+        assert!(node.receive(client).starts_with("HTTP/1.1 500"));
+        node.process.streams_mut().abort(client);
+    }
+    let (client, _) = node.ask(&get("/increment"));
+    assert_eq!(node.held_count(), WASI_INSTANCES_MAX);
+    node.release(0);
+    node.release(WASI_INSTANCES_MAX - 1);
+    assert_eq!(node.receive(client), ok("2"));
 }
 
 /// Requests of all kinds arrive and are abandoned, while the process runs in slices of this size.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base::{Duration, Instant};
 use wasi::{
-    Config, Limits, Output, PoolLimits, Process, Reply, Request, Status, StreamId, testing,
+    Config, Limits, Output, PoolLimits, Process, Reply, Request, Status, StreamId, Ticket, testing,
 };
 
 pub fn built(path: &str) -> Vec<u8> {
@@ -27,8 +27,13 @@ pub struct Node {
     pub now: Instant,
     /// `None` for a node of release 0.3.0.
     pool: Option<PoolLimits>,
-    /// The store's reply to each request. Without one, the request stays open.
+    pub store: testing::Store,
+    /// The reply to each request, instead of the store's.
     pub reply: Option<Reply<'static>>,
+    /// While this is set, the requests to the store collect in it, and stay open.
+    pub held: Option<Vec<(Ticket, Request)>>,
+    /// A restored process repeats the requests up to this one.
+    last_ticket: Ticket,
     /// Whether the process is replaced by its snapshot after each slice.
     pub migrates: bool,
     /// The streams to the service `backend`. The service `silent` never accepts, and all others refuse.
@@ -54,13 +59,15 @@ impl Node {
         let environment = &["A=b=c"];
         let config = Config { arguments, environment, listeners: 1, unix_nanos: 1 << 61, limits };
         let process = Process::new(testing::program(&module), &config, [1; 32], now).unwrap();
-        let reply = Some(Reply::Done);
         Node {
             image: module,
             process,
             now,
             pool,
-            reply,
+            store: testing::Store::default(),
+            reply: None,
+            held: None,
+            last_ticket: Ticket(0),
             migrates: false,
             calls: Vec::new(),
             writes: Vec::new(),
@@ -101,15 +108,31 @@ impl Node {
                 }
                 Output::Open { service: "silent", .. } => {}
                 Output::Open { stream, .. } => self.process.streams_mut().abort(stream),
-                Output::Store { ticket, request } => {
+                Output::Store { ticket, request } if ticket > self.last_ticket => {
+                    let request = request.clone();
+                    self.last_ticket = ticket;
                     self.writes.push(request.clone());
-                    if let Some(reply) = self.reply {
-                        self.process.handle_reply(ticket, reply, self.now).unwrap();
+                    match (&mut self.held, self.reply) {
+                        (Some(held), _) => held.push((ticket, request)),
+                        (_, Some(it)) => self.process.handle_reply(ticket, it, self.now).unwrap(),
+                        _ => self.store.answer(&mut self.process, ticket, request, self.now),
                     }
                 }
                 _ => {}
             }
         }
+    }
+
+    /// The number of requests to the store that are held.
+    pub fn held_count(&self) -> usize {
+        self.held.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Carries out one of the requests that are held.
+    pub fn release(&mut self, index: usize) {
+        let (ticket, request) = self.held.as_mut().unwrap().remove(index);
+        self.store.answer(&mut self.process, ticket, request, self.now);
+        self.settle();
     }
 
     fn wait(&mut self) {

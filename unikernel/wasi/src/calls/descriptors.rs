@@ -1,7 +1,7 @@
 //! Calls that inspect, move, accept and close descriptors.
 
 use super::pool::PoolAdvice;
-use super::{Arguments, Context, Halt, Outcome};
+use super::{Arguments, Context, Halt, Outcome, keyvalue};
 use crate::descriptors::{ALL_FLAGS, Descriptor, NONBLOCK, Target};
 use crate::errno::{Errno, require};
 use crate::files::Kind;
@@ -96,15 +96,20 @@ pub(super) fn fd_renumber(context: &mut Context<'_>, [from, to, ..]: Arguments) 
         context.commit_truncation(to)?;
         context.close(to)?;
         let descriptor = context.system.descriptors.take(from)?;
-        context.system.descriptors.put(to, descriptor, context.task.slot);
+        // The value of a key still counts against the limit of the worker that has opened it.
+        let opener = descriptor.opener;
+        context.system.descriptors.put(to, descriptor, opener);
     }
     Ok(0)
 }
 
 pub(super) fn fd_advise(
     context: &mut Context<'_>,
-    [fd, offset, _, advice, ..]: Arguments,
+    [fd, offset, length, advice, ..]: Arguments,
 ) -> Outcome<u64> {
+    if keyvalue::ADVICE.contains(&advice) {
+        return context.advise_store(advice, offset, length).map(|()| 0);
+    }
     if let Some(advice) = PoolAdvice::from_number(advice) {
         return context.advise_pool(fd, advice, offset != 0).map(|()| 0);
     }

@@ -7,9 +7,10 @@ use alloc::vec::Vec;
 
 use super::metadata::inode_of_key;
 use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
+use crate::exchange::Page;
 use crate::files::{Inode, KV, Kind, Metadata};
 use crate::heap;
-use crate::store::{Operation, Page};
+use crate::store::Operation;
 
 const HEADER_BYTES: u64 = 24;
 
@@ -48,11 +49,8 @@ pub(super) fn fd_readdir(
 impl Context<'_> {
     fn entry(&mut self, directory: Inode, cookie: u64) -> Outcome<Option<Entry>> {
         self.charge(2 * SEARCH_FUEL + 4 * self.system.files.len());
-        if directory == KV {
-            self.claim_store()?;
-            if cookie == 0 {
-                self.system.store.page = Page::default();
-            }
+        if directory == KV && cookie == 0 {
+            self.task.exchange.page = Page::default();
         }
         self.system.files.note_access(directory, self.system.clock.calendar());
         let files = &self.system.files;
@@ -69,10 +67,10 @@ impl Context<'_> {
         Ok(Some(Entry { next_cookie, inode: target, kind, name: heap::copy(name)? }))
     }
 
-    /// A process keeps one page, so going back starts the listing again.
+    /// A worker keeps one page, so going back starts the listing again.
     fn key_entry(&mut self, cookie: u64) -> Outcome<Option<Entry>> {
-        self.system.store.take_answer().transpose()?;
-        let page = &mut self.system.store.page;
+        self.task.exchange.take_answer().transpose()?;
+        let page = &mut self.task.exchange.page;
         let number = cookie - 2;
         if number < page.first {
             *page = Page::default();

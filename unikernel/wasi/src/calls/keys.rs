@@ -6,16 +6,13 @@ use super::paths::Opening;
 use super::{BYTES_PER_FUEL, Context, Halt, Outcome};
 use crate::descriptors::{OpenKey, Target, Truncation};
 use crate::errno::{Errno, require};
+use crate::exchange::Stage;
+use crate::files::Inode;
 use crate::heap::{self, OutOfMemory};
 use crate::store::{Operation, Request};
+use crate::system::System;
 
 impl Context<'_> {
-    /// Blocks while another worker uses the store.
-    pub(super) fn claim_store(&mut self) -> Outcome<()> {
-        self.task.call.wants_store = !self.system.store.claim(self.task.slot);
-        if self.task.call.wants_store { Err(Halt::Block) } else { Ok(()) }
-    }
-
     /// Blocks at first, and returns the answer when the call is entered again.
     pub(super) fn ask(
         &mut self,
@@ -23,22 +20,42 @@ impl Context<'_> {
         key: &[u8],
         value: &[u8],
     ) -> Outcome<Vec<u8>> {
-        self.claim_store()?;
-        if let Some(answer) = self.system.store.take_answer() {
+        self.ask_with(&|context| {
+            context.charge((key.len() + value.len()) / BYTES_PER_FUEL);
+            Ok(Request { operation, key: heap::copy(key)?, value: heap::copy(value)? })
+        })
+    }
+
+    /// As [`Context::ask`], but the request is built only when it can be sent.
+    pub(super) fn ask_with(
+        &mut self,
+        build: &dyn Fn(&mut Self) -> Outcome<Request>,
+    ) -> Outcome<Vec<u8>> {
+        if let Some(answer) = self.task.exchange.take_answer() {
             let value = answer?;
             self.charge(value.len() / BYTES_PER_FUEL);
             return Ok(value);
         }
-        if self.allowance(1).is_ok() {
-            self.charge((key.len() + value.len()) / BYTES_PER_FUEL);
-            self.system.store.ask(Request {
-                operation,
-                key: heap::copy(key)?,
-                value: heap::copy(value)?,
-            });
-            self.system.meter.note_out(key.len() + value.len());
+        self.task.call.wants_store = !self.system.store.has_room();
+        if !self.task.call.wants_store && self.allowance(1).is_ok() {
+            let request = build(self)?;
+            let bytes = request.key.len() + request.value.len();
+            self.task.exchange.stage = Stage::Asked(self.system.store.ask(request)?);
+            self.system.meter.note_out(bytes);
         }
         Err(Halt::Block)
+    }
+
+    /// Makes the contents of a file the value of a key, in one write.
+    pub(super) fn store_file(&mut self, inode: Inode, key: &[u8]) -> Outcome<()> {
+        let put = self.ask_with(&|context| {
+            let System { files, store, .. } = &*context.system;
+            require(files.metadata(inode).size <= store.value_bytes_max as u64, Errno::Fbig)?;
+            let value = files.read(inode, 0, store.value_bytes_max)?;
+            context.charge(value.len() / BYTES_PER_FUEL);
+            Ok(Request { operation: Operation::Put, key: heap::copy(key)?, value })
+        });
+        put.map(drop)
     }
 
     pub(super) fn open_key(&mut self, key: &[u8], how: Opening) -> Outcome<Target> {
@@ -64,7 +81,8 @@ impl Context<'_> {
             open.value = Vec::new();
             open.truncation = Truncation::Due;
         }
-        require(self.system.descriptors.room_for_values() >= Some(open.value.len()), Errno::Fbig)?;
+        let room = self.system.descriptors.room_for_values(self.task.slot);
+        require(room >= Some(open.value.len()), Errno::Fbig)?;
         Ok(Target::Key(open))
     }
 
@@ -78,7 +96,8 @@ impl Context<'_> {
     /// A copy of the descriptor's value with another size, if the limit allows that.
     fn resized(&mut self, fd: u64, size: u64) -> Outcome<Vec<u8>> {
         self.charge_tables();
-        let room = self.system.descriptors.room_for_values().unwrap_or(0);
+        let descriptors = &self.system.descriptors;
+        let room = descriptors.room_for_values(descriptors.get(fd)?.opener).unwrap_or(0);
         let old = &self.key_mut(fd)?.value;
         require(size <= (old.len() + room) as u64, Errno::Fbig)?;
         let value = copy_of_size(old, size as usize)?;

@@ -7,6 +7,7 @@ mod descriptors;
 mod directories;
 mod environment;
 mod keys;
+mod keyvalue;
 mod metadata;
 mod names;
 mod paths;

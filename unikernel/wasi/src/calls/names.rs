@@ -5,7 +5,7 @@ use base::limits::WASI_PATH_MAX_BYTES;
 use super::paths::follow_from;
 use super::{Arguments, Context, Outcome, SEARCH_FUEL};
 use crate::errno::{Errno, require};
-use crate::files::{Follow, Kind, Location, Place, check_path};
+use crate::files::{Follow, Inode, Kind, Location, Place, check_path};
 use crate::rights;
 use crate::store::Operation;
 
@@ -40,10 +40,7 @@ impl Context<'_> {
         let mut path = self.path(path, length)?;
         match self.resolve(fd, &mut path, Follow::Never)? {
             Location::Found { place: None, .. } if is_directory => return Err(Errno::Inval.into()),
-            Location::Found { inode, entry, .. } => {
-                self.system.files.remove(entry, is_directory, self.system.clock.calendar())?;
-                self.system.release_inode(inode);
-            }
+            Location::Found { inode, entry, .. } => self.unlink(inode, entry, is_directory)?,
             Location::Free { .. } => return Err(Errno::NoEnt.into()),
             Location::Key(_) | Location::Service(_) if is_directory => {
                 return Err(Errno::NotDir.into());
@@ -52,6 +49,12 @@ impl Context<'_> {
             Location::Service(_) => return Err(Errno::Perm.into()),
         }
         Ok(0)
+    }
+
+    fn unlink(&mut self, inode: Inode, entry: Inode, is_directory: bool) -> Outcome<()> {
+        self.system.files.remove(entry, is_directory, self.system.clock.calendar())?;
+        self.system.release_inode(inode);
+        Ok(())
     }
 }
 
@@ -133,6 +136,12 @@ pub(super) fn path_rename(
         Location::Free { .. } => Err(Errno::NoEnt),
         Location::Key(_) | Location::Service(_) => Err(Errno::Xdev),
     }?;
+    if let (Location::Found { inode, .. }, Location::Key(key)) = (old, new)
+        && context.system.files.is_a(inode, Kind::File)
+    {
+        context.store_file(inode, key)?;
+        return context.unlink(inode, entry, false).map(|()| 0);
+    }
     let files = &context.system.files;
     let is_directory = files.metadata(entry).is_directory();
     let place = match new {

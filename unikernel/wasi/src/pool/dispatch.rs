@@ -57,14 +57,6 @@ impl Process {
         self.handle_end_of_worker();
     }
 
-    /// The owner traces a request to the store after the run, when another worker may have the turn.
-    pub(crate) fn attribute_store_call(&mut self) {
-        let user = self.system.store.user;
-        if let Some(worker) = self.workers.iter().find(|worker| Some(worker.task.slot) == user) {
-            self.system.streams.serving = worker.task.assignment.map(|it| it.client);
-        }
-    }
-
     fn dispatch(&mut self) {
         let system = &mut self.system;
         system.streams.has_changed = false;
@@ -76,7 +68,6 @@ impl Process {
             system.streams.close_ended();
         }
         self.wake_for_streams();
-        self.pass_store_on();
         let is_overloaded = self.offer_connections();
         self.end_abandoned_worker(is_overloaded);
         self.choose_worker();
@@ -94,23 +85,12 @@ impl Process {
         (self.current + 1..self.workers.len()).chain(0..=self.current)
     }
 
-    /// Reserves a free store for the next worker that wants it, so that the last user cannot keep it.
-    fn pass_store_on(&mut self) {
-        if self.system.store.is_free()
-            && let Some(index) = self.round().find(|it| self.workers[*it].task.call.wants_store)
-        {
-            self.system.store.claim(self.workers[index].task.slot);
-            self.workers[index].wake();
-        }
-    }
-
     /// Finds a worker for a connection that has input. Returns whether there is such a connection, but no
     /// worker for it.
     fn offer_connections(&mut self) -> bool {
         let has_input = self.system.streams.ready_count() > 0;
         let busy = self.system.workers_with_clients();
-        let is_free = |it: &Worker| it.task.assignment.is_none() && !busy.has(it.task.slot);
-        let has_free = self.workers.iter().any(is_free);
+        let has_free = self.workers.iter().any(|it| it.is_free(busy));
         let is_crowded = !has_free && !self.can_grow();
         self.system.pool.is_crowded = is_crowded;
         if has_input && is_crowded {
@@ -119,9 +99,9 @@ impl Process {
                 .filter(|it| it.task.call.wants_connection)
                 .for_each(Worker::wake);
         } else if has_input
-            && !self.workers.iter().any(|it| is_free(it) && it.can_run(&self.system))
+            && !self.workers.iter().any(|it| it.is_free(busy) && it.can_run(&self.system))
             && let Some(worker) =
-                self.workers.iter_mut().find(|it| is_free(it) && it.task.call.wants_connection)
+                self.workers.iter_mut().find(|it| it.is_free(busy) && it.task.call.wants_connection)
         {
             worker.wake();
         }

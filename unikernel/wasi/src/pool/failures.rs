@@ -10,7 +10,7 @@ use crate::descriptors::{Descriptor, Target};
 use crate::process::Process;
 use crate::streams::StreamId;
 use crate::system::System;
-use crate::worker::{Phase, Slot, Worker};
+use crate::worker::{Phase, Slot, Task, Worker};
 
 const SECOND: u64 = 1_000_000_000;
 /// After its client has gone, a worker may finish for so many nanoseconds, even if others wait for it.
@@ -62,14 +62,13 @@ impl Process {
     /// only the end of the process would help.
     pub fn end_an_instance(&mut self) -> bool {
         let busy = self.system.workers_with_clients();
-        let is_idle = |it: &Worker| it.task.assignment.is_none() && !busy.has(it.task.slot);
         let candidates = self.workers.iter().enumerate().filter(|(index, _)| self.survives(*index));
         let Some((index, worker)) =
-            candidates.max_by_key(|(_, it)| (is_idle(it), it.written_bytes()))
+            candidates.max_by_key(|(_, it)| (it.is_free(busy), it.written_bytes()))
         else {
             return false;
         };
-        if is_idle(worker) {
+        if worker.is_free(busy) {
             self.system.close_all_of(worker.task.slot, None);
             self.remove_worker(index);
         } else {
@@ -131,7 +130,7 @@ impl Process {
             self.remove_worker(self.workers.partition_point(|it| it.task.slot < slot));
         } else {
             self.workers[index].instance.abort_with(Trap::OutOfMemory);
-            self.workers[index].task.call = Default::default();
+            self.workers[index].task = Task { slot, ..Task::default() };
             self.close_all_after_trap();
         }
     }
@@ -178,6 +177,5 @@ impl System {
                 self.release(descriptor, !is_answered);
             }
         }
-        self.leave_store(slot);
     }
 }

@@ -6,10 +6,13 @@ use base::limits::WASI_INSTANCES_MAX;
 use wasm::CHUNK_BYTES;
 
 use super::{Assignment, PoolChunks, PoolLimits, Slots};
+use crate::config::Limits;
+use crate::exchange::Exchange;
 use crate::heap;
 use crate::process::Process;
 use crate::program::Program;
 use crate::record::{Loader, Result, Saver, check};
+use crate::store::Ticket;
 use crate::streams::StreamId;
 use crate::worker::{Call, Slot, Task, Worker};
 
@@ -32,13 +35,15 @@ impl Process {
         l: &mut Loader<'_>,
         program: &Program,
         chunks: &mut PoolChunks,
+        limits: &Limits,
     ) -> Result<Vec<Worker>> {
         let mut workers = Vec::new();
         for _ in 0..l.count(WASI_INSTANCES_MAX, "instances") {
             let (slot, serial) = (load_slot(l), l.counter());
             l.outcome()?;
             let worker = Worker::load_execution(l, chunks.take(program, slot, serial)?)?;
-            heap::push(&mut workers, Worker { task: Task::load(l, slot), serial, ..worker })?;
+            let task = Task::load(l, slot, limits)?;
+            heap::push(&mut workers, Worker { task, serial, ..worker })?;
         }
         Ok(workers)
     }
@@ -53,7 +58,7 @@ impl Process {
         s.number(pool.typical_bytes).number(pool.last_serial).number(pool.turn_end);
         s.number(pool.failures).number(pool.waits);
         s.count(self.current).number(system.meter.instruction_fuel);
-        s.optional(system.store.user.map(u64::from));
+        system.store.save_requests(s);
         system.streams.save_parking(s);
         for descriptor in system.descriptors.iter() {
             s.number(descriptor.opener.into());
@@ -79,7 +84,7 @@ impl Process {
         }
         self.current = l.count(WASI_INSTANCES_MAX, "instances");
         system.meter.instruction_fuel = l.counter();
-        system.store.user = l.flag().then(|| load_slot(l));
+        system.store.load_requests(l)?;
         system.streams.load_parking(l);
         system.descriptors.iter_mut().for_each(|descriptor| descriptor.opener = load_slot(l));
         Ok(())
@@ -95,11 +100,11 @@ impl Process {
             let is_known =
                 is_first == (worker.serial == 0) && worker.serial <= system.pool.last_serial;
             check(is_known, "instance")?;
+            check(system.descriptors.room_for_values(worker.task.slot).is_some(), "descriptor")?;
             worker.check(system)?;
         }
         check(self.has_no_failed_worker(), "instance")?;
         let slots: Slots = self.workers.iter().map(|worker| worker.task.slot).collect();
-        check(system.store.user.is_none_or(|user| slots.has(user)), "pending call")?;
         check(
             system.descriptors.iter().all(|it| it.is_shared() || slots.has(it.opener)),
             "descriptor",
@@ -116,9 +121,10 @@ impl Task {
             s.number(it.client.0).flag(it.allows_body).flag(it.is_answered);
             s.number(it.turns).optional(it.abandoned_at).flag(it.is_overdue);
         }
+        self.exchange.save(s, &|s, ticket| _ = s.number(ticket.0));
     }
 
-    fn load(l: &mut Loader<'_>, slot: Slot) -> Task {
+    fn load(l: &mut Loader<'_>, slot: Slot, limits: &Limits) -> Result<Task> {
         let call = Call::load(l);
         let call = Call { wants_connection: l.flag(), wants_store: l.flag(), ..call };
         let assignment = l.flag().then(|| Assignment {
@@ -129,6 +135,7 @@ impl Task {
             abandoned_at: l.optional(),
             is_overdue: l.flag(),
         });
-        Task { slot, call, assignment }
+        let exchange = Exchange::load(l, limits.value_bytes(), &mut |l| Ok(Ticket(l.counter())))?;
+        Ok(Task { slot, call, assignment, exchange })
     }
 }

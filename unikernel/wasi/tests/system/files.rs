@@ -71,7 +71,10 @@ fn renaming_and_removing_hide_the_entries_of_the_image() {
     assert_eq!(puppet.at("path_remove_directory", "a"), Err(NOTEMPTY));
     assert_eq!(puppet.rename("b", "a"), Err(NOTEMPTY));
     assert_eq!(puppet.rename("a", "a/inside"), Err(INVAL));
-    assert_eq!(puppet.rename("a/one", "kv/one"), Err(XDEV));
+    for (old, new) in [("a", "kv/one"), ("kv/one", "c"), ("kv/one", "kv/two"), ("a/one", "net/one")]
+    {
+        assert_eq!(puppet.rename(old, new), Err(XDEV));
+    }
     assert_eq!([puppet.rename("kv", "c"), puppet.rename("b", "net")], [Err(BUSY); 2]);
     assert_eq!(puppet.at("path_remove_directory", "kv"), Err(BUSY));
     puppet.rename("a", "b").unwrap();

@@ -1,14 +1,10 @@
 //! Ordinary C and Rust programs, from `tests/guests`.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use base::limits::WASI_LISTED_KEYS_MAX;
 use base::{Duration, Instant, Prng};
-use wasi::{
-    Config, Limits, Operation, Output, Process, Rate, Reply, Request, Status, StreamId, testing,
-};
+use wasi::{Config, Limits, Output, Process, Rate, Status, StreamId, testing};
 use wasm::Trap;
 
 use crate::support::{START, log_from, pattern, receive_all};
@@ -24,7 +20,9 @@ struct Owner {
     process: Process,
     limits: Limits,
     now: Instant,
-    store: BTreeMap<Vec<u8>, Vec<u8>>,
+    store: testing::Store,
+    /// The number of requests to the store.
+    requests: usize,
     /// Chooses slices, and when to replace the process by its snapshot.
     chaos: Option<Prng>,
 }
@@ -38,7 +36,14 @@ impl Owner {
         let environment = &["GREETING=good day"];
         let config = Config { arguments, environment, listeners: 1, unix_nanos: 1 << 61, limits };
         let process = Process::new(testing::program(&binary), &config, [1; 32], START).unwrap();
-        Owner { process, limits, now: START, store: BTreeMap::new(), chaos: None }
+        Owner {
+            process,
+            limits,
+            now: START,
+            store: testing::Store::default(),
+            requests: 0,
+            chaos: None,
+        }
     }
 
     /// Runs until the process waits for a client or a time, or has ended.
@@ -79,9 +84,8 @@ impl Owner {
                 Output::Open { stream, .. } => self.process.streams_mut().abort(stream),
                 Output::Store { ticket, request } => {
                     let request = request.clone();
-                    let mut page = Vec::new();
-                    let reply = execute(&mut self.store, request, &mut page);
-                    self.process.handle_reply(ticket, reply, self.now).unwrap();
+                    self.requests += 1;
+                    self.store.answer(&mut self.process, ticket, request, self.now);
                 }
                 _ => {}
             }
@@ -106,34 +110,6 @@ impl Owner {
     fn log(&self) -> String {
         String::from_utf8(log_from(&self.process, 0).1).unwrap()
     }
-}
-
-fn execute<'a: 'b, 'b>(
-    store: &'a mut BTreeMap<Vec<u8>, Vec<u8>>,
-    Request { operation, key, value }: Request,
-    page: &'b mut Vec<&'a [u8]>,
-) -> Reply<'b> {
-    match operation {
-        Operation::Get => {
-            return store.get(&key).map_or(Reply::Missing, |value| Reply::Value(value));
-        }
-        Operation::Create if store.contains_key(&key) => return Reply::Exists,
-        Operation::Put | Operation::Create => _ = store.insert(key, value),
-        Operation::Append => store.entry(key).or_default().extend(value),
-        Operation::Overwrite(offset) => {
-            let stored = store.entry(key).or_default();
-            let end = offset as usize + value.len();
-            stored.resize(stored.len().max(end), 0);
-            stored[offset as usize..end].copy_from_slice(&value);
-        }
-        Operation::Delete => return store.remove(&key).map_or(Reply::Missing, |_| Reply::Done),
-        Operation::List => {
-            let mut keys = store.range(key..).map(|(key, _)| &key[..]);
-            page.extend(keys.by_ref().take(WASI_LISTED_KEYS_MAX));
-            return Reply::Keys { keys: page, cursor: keys.next().unwrap_or_default() };
-        }
-    }
-    Reply::Done
 }
 
 /// Plays a scenario twice: the second time in random slices, and with random moves. Both end in one state.
@@ -205,7 +181,7 @@ fn an_http_server_uses_the_store_and_other_services() {
     play("server", |owner| {
         assert_eq!(owner.get("/"), "hello\n");
         assert_eq!([owner.get("/count"), owner.get("/count")], ["1\n", "2\n"]);
-        assert_eq!(owner.store[&b"count"[..]], b"2");
+        assert_eq!(owner.store.values[&b"count"[..]], b"2");
         assert_eq!(owner.get("/ask/backend"), "from the backend");
         assert_eq!(owner.get("/ask/absent"), "connection refused\n");
         assert_eq!(owner.get("/lines/3000").lines().count(), 3_000);
@@ -226,9 +202,19 @@ fn keys_are_files() {
             "300 keys, the last is 299\n7 bytes\nOk(())\nErr(AlreadyExists)\nErr(NotFound)\n";
         assert_eq!(owner.log(), expected);
         assert_eq!(
-            owner.store,
+            owner.store.values,
             [(b"journal".into(), b"one TWO".into()), (b"lock".into(), vec![])].into()
         );
+    });
+}
+
+#[test]
+#[ignore = "needs tests/guests/build"]
+fn a_c_program_replaces_values_in_one_request_each() {
+    play("values", |owner| {
+        assert_eq!(owner.finish(), Status::Exited(0), "{}", owner.log());
+        let lengths = Vec::from_iter(owner.store.values.values().map(Vec::len));
+        assert_eq!((lengths, owner.requests), (vec![60_000, 200_000], 2));
     });
 }
 

@@ -9,7 +9,7 @@ use crate::support::{
     NETDOWN, NOENT, NOSPC, PERM, Puppet, RESULT, TRUNCATE, pattern,
 };
 
-fn request(operation: Operation, key: &str, value: &[u8]) -> Request {
+pub fn request(operation: Operation, key: &str, value: &[u8]) -> Request {
     Request { operation, key: key.into(), value: value.into() }
 }
 
@@ -82,6 +82,25 @@ fn a_truncation_alone_is_committed_by_sync_close_or_exit() {
     assert_eq!(puppet.process.status(), Status::Waiting);
     puppet.answer(request(Put, "k", b""), Reply::Done).unwrap_err();
     assert_eq!(puppet.process.status(), Status::Exited(1));
+}
+
+#[test]
+fn a_file_that_is_renamed_into_the_store_is_one_write() {
+    let mut puppet = Puppet::moving(with_memory(512 << 10));
+    let fd = puppet.open("tmp/new", CREATE).unwrap();
+    assert_eq!([puppet.write(fd, b"one "), puppet.write(fd, b"two")], [Ok(4), Ok(3)]);
+    let resize =
+        |puppet: &mut Puppet, size| puppet.call("fd_filestat_set_size", &[fd, size as u64]);
+    resize(&mut puppet, WASI_VALUES_MIN_BYTES + 1).unwrap();
+    assert_eq!(puppet.rename("tmp/new", "kv/k"), Err(FBIG));
+    resize(&mut puppet, WASI_VALUES_MIN_BYTES).unwrap();
+    let mut value = b"one two".to_vec();
+    value.resize(WASI_VALUES_MIN_BYTES, 0);
+    for (reply, outcome) in [(Reply::Full, Err(NOSPC)), (Reply::Done, Ok(0))] {
+        assert_eq!(puppet.rename("tmp/new", "kv/k"), Err(BLOCKED));
+        assert_eq!(puppet.answer(request(Put, "k", &value), reply), outcome);
+        assert_eq!(puppet.stat("tmp/new").is_ok(), outcome.is_err());
+    }
 }
 
 #[test]
@@ -162,7 +181,7 @@ fn the_limits_on_keys_and_values() {
     assert_eq!(outcomes, [Ok(5), Err(NAMETOOLONG), Err(NAMETOOLONG)]);
 }
 
-fn with_memory(touched_bytes: u64) -> Limits {
+pub fn with_memory(touched_bytes: u64) -> Limits {
     Limits { runtime: wasm::Limits { touched_bytes, ..Default::default() }, ..Limits::default() }
 }
 

@@ -6,6 +6,7 @@ mod devices;
 mod files;
 mod guests;
 mod keys;
+mod keyvalue;
 mod links;
 mod programs;
 mod resources;

@@ -13,6 +13,7 @@ pub const BADF: u8 = 8;
 pub const BUSY: u8 = 10;
 pub const CONNREFUSED: u8 = 14;
 pub const CONNRESET: u8 = 15;
+pub const DOM: u8 = 18;
 pub const EXIST: u8 = 20;
 pub const FAULT: u8 = 21;
 pub const FBIG: u8 = 22;

@@ -16,7 +16,7 @@ use wasip2::sockets::network::{self, IpAddress, IpAddressFamily, IpSocketAddress
 use wasip2::sockets::tcp_create_socket::create_tcp_socket;
 use wasip2::sockets::{instance_network, ip_name_lookup, udp_create_socket};
 
-use crate::{copy, write};
+use crate::{copy, interfaces, write};
 
 #[unsafe(no_mangle)]
 extern "C" fn run() -> bool {
@@ -26,6 +26,9 @@ extern "C" fn run() -> bool {
         "fields" => fields(),
         "files" => files(),
         "sockets" => sockets(),
+        "keyvalue" => interfaces::keyvalue(),
+        "config" => interfaces::config(),
+        "logging" => interfaces::logging(),
         // SAFETY: the adapter checks handles.
         "forgery" => drop(unsafe { Fields::from_handle(7) }),
         _ => return true,

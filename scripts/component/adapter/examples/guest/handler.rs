@@ -12,7 +12,7 @@ use wasip2::http::types::{
 };
 use wasip2::io::streams::StreamError;
 
-use crate::{copy, write};
+use crate::{copy, interfaces, write};
 
 static COUNT: AtomicU32 = AtomicU32::new(1);
 
@@ -68,6 +68,10 @@ extern "C" fn handle(request: u32, out: u32) {
             answer(out, "awake");
         }
         ("put", length) => answer(out, &format!("{}", put(length.parse().unwrap()).is_ok())),
+        ("increment", _) => answer(out, &interfaces::increment()),
+        ("swap", _) => answer(out, &interfaces::swap()),
+        ("pages", bucket) => answer(out, &interfaces::pages(bucket)),
+        ("large", length) => answer(out, &interfaces::large(length.parse().unwrap())),
         ("grow", _) => answer(out, &format!("pages {}", core::arch::wasm32::memory_grow::<0>(100))),
         _ => answer(out, &format!("request {}", COUNT.fetch_add(1, Relaxed))),
     }

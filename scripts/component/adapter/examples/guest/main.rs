@@ -4,7 +4,9 @@
 extern crate alloc;
 
 mod command;
+mod drafts;
 mod handler;
+mod interfaces;
 
 use alloc::vec::Vec;
 use core::alloc::{GlobalAlloc, Layout};

@@ -7,13 +7,13 @@ use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use harness::traffic::Load;
 
-use super::{expect_answer, wait_for_output, worker};
+use super::{ensure_no_restart, expect_answer, wait_for_output, worker};
 use crate::suite::migration::nodes_of;
 use crate::suite::{SKIPPED, World, require, require_guests, tutorial};
 
 const PAGE: &str = "docs/use/languages.md";
-const TOOLCHAINS: &str = "scripts/toolchains/run";
-const OUTPUT: &str = "target/examples";
+pub(super) const TOOLCHAINS: &str = "scripts/toolchains/run";
+pub(super) const OUTPUT: &str = "target/examples";
 
 /// A `wasi:http` and a `wasi:cli` component, and a pool of instances, on default nodes.
 pub fn rust(world: &mut World) -> Result<()> {
@@ -61,6 +61,14 @@ pub fn python(world: &mut World) -> Result<()> {
 /// Runs the commands under a heading of the page, on a new cluster with these options. `probe` is a call of
 /// the compiler, which installs it.
 fn follow(world: &mut World, heading: &str, probe: [&str; 2], options: &[&str]) -> Result<Cluster> {
+    let prelude = install(probe)?;
+    let cluster = world.boot(options)?;
+    tutorial::follow(world, &cluster, &prelude, &section(PAGE, heading)?)?;
+    Ok(cluster)
+}
+
+/// Installs a compiler by calling it. Returns the line that gives a shell a command with the compiler's name.
+pub(super) fn install(probe: [&str; 2]) -> Result<String> {
     require_guests()?;
     let status = Command::new(TOOLCHAINS).args(probe).status()?;
     require(
@@ -69,14 +77,14 @@ fn follow(world: &mut World, heading: &str, probe: [&str; 2], options: &[&str]) 
     )?;
     ensure!(status.success(), "{probe:?} has failed: {status}");
     fs::create_dir_all(OUTPUT)?;
+    Ok(format!("{0}() {{ {TOOLCHAINS} {0} \"$@\"; }}\n", probe[0]))
+}
 
-    let page = fs::read_to_string(PAGE).context(PAGE)?;
-    let section = page.split("\n## ").find(|section| section.lines().next() == Some(heading));
-    let section = section.with_context(|| format!("{PAGE} has no section {heading}"))?;
-    let compiler = format!("{0}() {{ {TOOLCHAINS} {0} \"$@\"; }}\n", probe[0]);
-    let cluster = world.boot(options)?;
-    tutorial::follow(world, &cluster, &compiler, section)?;
-    Ok(cluster)
+/// The text under a heading of a page of the manual.
+pub(super) fn section(page: &'static str, heading: &str) -> Result<String> {
+    let text = fs::read_to_string(page).context(page)?;
+    let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
+    section.map(String::from).with_context(|| format!("{page} has no section {heading}"))
 }
 
 fn echoes_and_calls(cluster: &Cluster, name: &str) -> Result<()> {
@@ -118,7 +126,6 @@ fn moves(cluster: &Cluster, name: &str) -> Result<u64> {
     println!("{} requests have succeeded", load.successes());
     let snapshot = cluster.run_json(&["snapshot", name])?;
     ensure!(snapshot["verified"] == true, "{snapshot}");
-    let status = cluster.container(1, name)?;
-    ensure!(status["replicas"][0]["restarts"] == 0, "it has restarted: {status}");
+    ensure_no_restart(cluster, name)?;
     Ok(load.successes())
 }

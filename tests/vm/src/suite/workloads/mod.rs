@@ -2,6 +2,7 @@
 
 pub mod example;
 pub mod files;
+pub mod interfaces;
 pub mod isolation;
 pub mod jobs;
 pub mod languages;
@@ -11,7 +12,7 @@ pub mod registry;
 pub mod spreading;
 pub mod updates;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::{Cluster, wait};
 
 use super::WORKER;
@@ -32,4 +33,11 @@ fn expect_answer(cluster: &Cluster, service: &str, path: &str, expected: &str) -
 /// Repeats a command until it prints this text.
 fn wait_for_output(cluster: &Cluster, words: &[&str], text: &str) -> Result<()> {
     wait::retry(text, WITHIN, || cluster.prints(words, &[text]))
+}
+
+fn ensure_no_restart(cluster: &Cluster, name: &str) -> Result<()> {
+    let status = cluster.container(1, name)?;
+    let replicas = status["replicas"].as_array().context("no replicas")?;
+    ensure!(replicas.iter().all(|it| it["restarts"] == 0), "it has restarted: {status}");
+    Ok(())
 }

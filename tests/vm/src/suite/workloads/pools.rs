@@ -5,12 +5,12 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::traffic::Load;
 use harness::{Cluster, resp, wait};
 use hostkit::clock;
 
-use super::expect_answer;
+use super::{ensure_no_restart, expect_answer};
 use crate::suite::migration::{WITHIN, nodes_of};
 
 /// The recipe for Rust has started this container, with 50 instances.
@@ -95,17 +95,10 @@ fn one_instance_survives_too(cluster: &Cluster) -> Result<()> {
     cluster.warns(&["ps"], &["'single' have waited for an instance"]).map(drop)
 }
 
-fn ensure_no_restart(cluster: &Cluster, name: &str) -> Result<()> {
-    let status = cluster.container(1, name)?;
-    let replicas = status["replicas"].as_array().context("no replicas")?;
-    ensure!(replicas.iter().all(|it| it["restarts"] == 0), "it has restarted: {status}");
-    Ok(())
-}
-
 /// A write that is too large leaves the old value.
 fn values_are_whole(cluster: &Cluster, program: &str) -> Result<()> {
     cluster.run(&["rm", "single"])?;
-    cluster.run(&["run", program, "--name", "writer", "--memory", "8"])?;
+    cluster.run(&["run", program, "--name", "writer", "--memory", "4"])?;
     for (length, expected) in [(200_000, 200_000), (1 << 20, 1 << 20), (100, 100), (1_200_000, 100)]
     {
         let reply = cluster.proxy(1, "writer", &format!("/store/{length}"))?;
