@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::traffic::Load;
-use harness::{Cluster, resp, wait};
+use harness::{Cluster, resp, threads, wait};
 use hostkit::clock;
 
 use super::{ensure_no_restart, expect_answer};
@@ -24,6 +24,7 @@ pub(super) fn check(cluster: &Cluster, program: &str) -> Result<()> {
     cluster.run(&["rm", POOL])?;
     cluster.run(&["run", program, "--name", "single", "--replicas", "3"])?;
     one_instance_survives_too(cluster)?;
+    an_update_that_only_fails_is_rolled_back(cluster, program)?;
     values_are_whole(cluster, program)
 }
 
@@ -83,6 +84,17 @@ fn faults_hurt_nobody(cluster: &Cluster) -> Result<()> {
         ensure!(lines.any(|line| line == "data: 8"), "a stream has ended");
     }
     ensure_no_restart(cluster, POOL)
+}
+
+fn an_update_that_only_fails_is_rolled_back(cluster: &Cluster, program: &str) -> Result<()> {
+    let client = |(), stop: &threads::Stop| {
+        while !stop.is_set() {
+            cluster.proxy(1, "single", "/panic")?;
+        }
+        Ok(())
+    };
+    let update = ["run", program, "--name", "single", "--env", "VERSION=2"];
+    threads::during([()], client, || cluster.fails(&update, &["was rolled back", "trapped"])).map(drop)
 }
 
 fn one_instance_survives_too(cluster: &Cluster) -> Result<()> {
