@@ -4,7 +4,7 @@
 //! fill up, and the other side's window closes.
 
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr};
+use std::net::{Ipv4Addr, Shutdown, SocketAddrV4};
 use std::time::Duration;
 
 use smoltcp::iface::{SocketHandle, SocketSet};
@@ -43,6 +43,8 @@ pub(crate) struct Connection {
     pub(crate) host: Socket,
     /// The node has opened it.
     pub(crate) is_outgoing: bool,
+    /// The address that the node has connected to, unless that is the gateway's.
+    pub(crate) other_machine: Option<Ipv4Addr>,
     /// The sequence number of the node's SYN.
     pub(crate) syn: Option<TcpSeqNumber>,
     /// Whether it is in the queue of those that want to send.
@@ -102,6 +104,7 @@ impl Connection {
             is_tcp_over: false,
             is_aborted: false,
             reset_at: None,
+other_machine: None,
         })
     }
 
@@ -114,22 +117,22 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Connects the node, which has sent this SYN, to a loopback port of the host.
+    /// Connects the node, which has sent this SYN, to this address of the host or behind it.
     pub(crate) fn outgoing(
         syn: &[u8],
-        port: u16,
+        target: SocketAddrV4,
         stack: &mut Stack,
         outbox: &mut Outbox,
         now: Duration,
     ) -> io::Result<Self> {
         let mut connection = Connection::new(Socket::new(Domain::IPV4, Type::STREAM, None)?, true)?;
-        connection.tcp_mut().listen(port).map_err(|error| io::Error::other(error.to_string()))?;
+        connection.tcp_mut().listen(target.port()).map_err(|error| io::Error::other(error.to_string()))?;
         stack.receive(syn, &mut connection.sockets, outbox, now);
         if connection.tcp().state() != State::SynReceived {
             return Err(io::ErrorKind::InvalidData.into());
         }
         // `epoll` reports the outcome, also that of an immediate failure.
-        let _ = connection.host.connect(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into());
+        let _ = connection.host.connect(&target.into());
         Ok(connection)
     }
 

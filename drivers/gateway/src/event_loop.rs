@@ -13,6 +13,7 @@ use crate::exposed::Exposed;
 use crate::peer::{Peer, RESERVE, Shared};
 use crate::poller::{Poller, Token};
 use crate::uplink::{Outbox, Port, Uplink};
+use crate::way_out::HostPorts;
 use crate::{Forward, Node, Station, frames};
 
 /// The wait for a switch whose socket is full. That is rare, whereas `epoll` would report each of its reads.
@@ -134,9 +135,7 @@ impl Gateway {
             shared: Shared {
                 poller,
                 outbox,
-                allowed,
-                inward: BTreeSet::new(),
-                exposed: BTreeSet::new(),
+                ports: HostPorts { allowed, ..HostPorts::default() },
                 resolver: None,
                 room: 0,
                 now: Duration::ZERO,
@@ -170,16 +169,16 @@ impl Gateway {
                     Command::Plug(port) => self.plug(port)?,
                     Command::Attach(node) => {
                         self.detach(node.id);
-                        self.shared.inward.extend(node.forwards.iter().map(|it| it.host_port));
+                        self.shared.ports.inward.extend(node.forwards.iter().map(|it| it.host_port));
                         self.peers.insert(node.id, Peer::new(self.station, node, &self.shared));
                     }
                     Command::Detach(id) => self.detach(id),
                     Command::Allow(ports) => {
                         self.peers.values_mut().for_each(|peer| peer.restrict(&ports));
-                        self.shared.allowed = ports;
+                        self.shared.ports.allowed = ports;
                     }
                     Command::Expose(forwards) => {
-                        self.shared.exposed = forwards.iter().map(|it| it.host_port).collect();
+                        self.shared.ports.exposed = forwards.iter().map(|it| it.host_port).collect();
                         self.exposed.set(forwards, &self.shared);
                     }
                     Command::Close(port) => {

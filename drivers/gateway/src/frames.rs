@@ -1,5 +1,7 @@
 //! The frames that the gateway reads and writes beside its TCP stack, with smoltcp's wire formats.
 
+use std::net::Ipv4Addr;
+
 use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::wire::{
     ArpOperation, ArpPacket, ArpRepr, ETHERNET_HEADER_LEN, EthernetAddress, EthernetFrame,
@@ -29,6 +31,8 @@ pub(crate) enum Content<'a> {
     Datagram(Ports, &'a [u8]),
     /// Its checksum is not verified yet.
     Segment {
+        /// The gateway, or a machine behind it.
+        to: Ipv4Addr,
         ports: Ports,
         /// Its sequence number, if it is intact and opens a connection.
         syn: Option<TcpSeqNumber>,
@@ -64,7 +68,8 @@ pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Conte
         }
         EthernetProtocol::Ipv4 => {
             let ip = Ipv4Packet::new_checked(frame.payload()).ok()?;
-            let is_between = (ip.src_addr(), ip.dst_addr()) == (from.ip, to.ip);
+            let is_routed = frame.dst_addr().0 == to.mac && ip.next_header() == IpProtocol::Tcp;
+            let is_between = ip.src_addr() == from.ip && (ip.dst_addr() == to.ip || is_routed);
             is_between.then(|| classify_payload(&ip))?
         }
         _ => None,
@@ -87,6 +92,7 @@ fn classify_payload<'a>(ip: &Ipv4Packet<&'a [u8]>) -> Option<Content<'a>> {
         IpProtocol::Tcp => {
             let tcp = TcpPacket::new_checked(payload).ok()?;
             Some(Content::Segment {
+to: ip.dst_addr(),
                 ports: Ports { gateway: tcp.dst_port(), node: tcp.src_port() },
                 syn: (tcp.syn() && !tcp.ack() && tcp.verify_checksum(&from, &to))
                     .then(|| tcp.seq_number()),

@@ -3,7 +3,7 @@
 //! The gateway is a station on the cluster's network, with smoltcp as its TCP. It forwards ports of the host
 //! to a [`Node`] or to any of them, and lets nodes connect to the allowed ports of the host. Half-close,
 //! resets and back pressure pass through in both directions. So does DNS over UDP. A connection that a node
-//! makes for a container is refused if its port leads back to a node, even if that port is allowed.
+//! makes for a container may also lead to another machine, but never back to a node.
 //!
 //! [`Gateway::run`] is one thread around one `epoll`, and visits only connections that have something to do.
 //! Other threads control it through a [`Handle`]. The network cannot tell a paused machine from a dead one,
@@ -21,6 +21,7 @@ mod peer;
 mod poller;
 mod stack;
 mod uplink;
+mod way_out;
 
 use std::net::Ipv4Addr;
 

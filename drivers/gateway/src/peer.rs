@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use smoltcp::wire::TcpSeqNumber;
@@ -18,6 +18,7 @@ use crate::pacer::Backoff;
 use crate::poller::{Poller, Token};
 use crate::stack::Stack;
 use crate::uplink::Outbox;
+use crate::way_out::HostPorts;
 use crate::{Node, Station};
 
 /// Further clients wait in the kernel's backlog, so those of a paused node use up no descriptors.
@@ -40,12 +41,7 @@ const SILENT_AFTER: Duration = Duration::from_millis(500);
 pub(crate) struct Shared {
     pub(crate) poller: Poller,
     pub(crate) outbox: Outbox,
-    /// The ports of the host to which nodes may connect.
-    pub(crate) allowed: BTreeSet<u16>,
-    /// The ports of the host that lead to one node each. Containers must not reach them.
-    pub(crate) inward: BTreeSet<u16>,
-    /// The ports of the host that lead to any node. Containers must not reach them either.
-    pub(crate) exposed: BTreeSet<u16>,
+    pub(crate) ports: HostPorts,
     /// The DNS server for their queries.
     pub(crate) resolver: Option<SocketAddr>,
     /// How many more connections the process has descriptors for.
@@ -194,7 +190,13 @@ impl Peer {
                 let resolver = shared.resolver.filter(|_| shared.room > 0);
                 self.dns.handle_datagram(ports, content, resolver, &shared.poller, now);
             }
-            Content::Segment { ports, syn, payload_bytes } => {
+            // The ports alone identify a connection, so a second one with them is refused.
+            Content::Segment { to, ports, .. }
+                if self.connections.get(&ports).is_some_and(|it| it.other_machine.unwrap_or(self.stack.own.ip) != to) =>
+            {
+                self.stack.receive_other(frame, &mut shared.outbox, now)
+            }
+            Content::Segment { to, ports, syn, payload_bytes } => {
                 if let Some(syn) = syn
                     && self.connections.get(&ports).is_some_and(|it| it.is_replaced_by(syn))
                 {
@@ -205,7 +207,7 @@ impl Peer {
                     let outbox = &mut shared.outbox;
                     connection.handle_segment(frame, payload_bytes, stack, outbox, now);
                     self.touched.insert(ports);
-                } else if syn.is_none_or(|syn| self.connect_out(frame, syn, ports, shared).is_err())
+                } else if syn.is_none_or(|syn| self.connect_out(frame, syn, to, ports, shared).is_err())
                 {
                     self.stack.receive_other(frame, &mut shared.outbox, now);
                 }
@@ -217,28 +219,25 @@ impl Peer {
         &mut self,
         frame: &[u8],
         syn: TcpSeqNumber,
+        to: Ipv4Addr,
         ports: Ports,
         shared: &mut Shared,
     ) -> io::Result<()> {
-        let port = &ports.gateway;
-        let leads_back = shared.inward.contains(port) || shared.exposed.contains(port);
-        if !shared.allowed.contains(port)
-            || self.outgoing >= OUTGOING_MAX
-            || leads_back && frames::is_forwarded(frame)
-        {
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        }
+        let wanted = SocketAddrV4::new(to, ports.gateway);
+        let target = shared.ports.target(wanted, self.stack.own.ip, frames::is_forwarded(frame));
+        let target = target.filter(|_| self.outgoing < OUTGOING_MAX).ok_or(io::ErrorKind::ConnectionRefused)?;
         let stack = &mut self.stack;
         let outbox = &mut shared.outbox;
-        let mut connection = Connection::outgoing(frame, ports.gateway, stack, outbox, shared.now)?;
+        let mut connection = Connection::outgoing(frame, target, stack, outbox, shared.now)?;
         connection.syn = Some(syn);
+        connection.other_machine = Some(to).filter(|to| *to != self.stack.own.ip);
         self.add(ports, connection, shared)
     }
 
     /// Resets the node's connections to all other ports of the host.
     pub(crate) fn restrict(&mut self, allowed: &BTreeSet<u16>) {
         for (ports, connection) in &mut self.connections {
-            if connection.is_outgoing && !allowed.contains(&ports.gateway) {
+            if connection.is_outgoing && connection.other_machine.is_none() && !allowed.contains(&ports.gateway) {
                 connection.abort();
                 self.touched.insert(*ports);
             }

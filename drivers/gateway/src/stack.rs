@@ -41,6 +41,9 @@ impl Stack {
             // It only ever talks to one neighbour, so every address may count as local.
             addresses.push(IpCidr::new(own.ip.into(), 0)).expect("there is room for one address");
         });
+        // It also answers in the name of the machines behind it.
+        interface.set_any_ip(true);
+        interface.routes_mut().add_default_ipv4_route(own.ip).expect("there is room for one route");
         Stack { own, node, pacer, deferred, interface, refresh_at: Duration::ZERO }
     }
 
