@@ -8,7 +8,7 @@ use crate::{keys, system};
 /// The node takes the first word of a line as its severity.
 const LEVELS: [&str; 6] = ["TRACE ", "DEBUG ", "INFO ", "WARN ", "ERROR ", "CRITICAL "];
 
-/// Longer texts are cut off, so that the node writes the line in one step, and no other instance gets between.
+/// Longer texts are cut off, so that the node writes the line in one step, before another instance can.
 const CONTEXT_MAX_BYTES: u32 = 256;
 const MESSAGE_MAX_BYTES: u32 = 4_096;
 
