@@ -83,7 +83,7 @@ const routes = {
 };
 
 function plain(_, value) {
-  return value instanceof Uint8Array ? text(value) : typeof value === "bigint" ? Number(value) : value;
+  return ArrayBuffer.isView(value) ? text(value) : typeof value === "bigint" ? Number(value) : value;
 }
 
 addEventListener("fetch", (event) => {
