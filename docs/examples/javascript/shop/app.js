@@ -8,6 +8,16 @@ import { log } from "wasi:logging/logging@0.1.0-draft";
 
 const app = new Hono();
 
+// Hono's own error handler does not catch what the interfaces throw. Their errors have a `payload`.
+app.use(async (c, next) => {
+  try {
+    await next();
+  } catch (error) {
+    log("error", "shop", JSON.stringify(error.payload ?? `${error}`));
+    return c.text("Something has gone wrong.\n", 500);
+  }
+});
+
 app.get("/", (c) => {
   const count = increment(open(""), "visitors", BigInt(1));
   log("info", "shop", `visitor ${count} has arrived`);
@@ -25,12 +35,6 @@ app.post("/reset", (c) => {
   open("").set("visitors", new TextEncoder().encode("0"));
   log("info", "shop", "the counter was reset");
   return c.text("reset\n");
-});
-
-app.onError((error, c) => {
-  // The error of an interface has its details in `payload`.
-  log("error", "shop", error.payload ? JSON.stringify(error.payload) : `${error}`);
-  return c.text("Something has gone wrong.\n", 500);
 });
 
 addEventListener("fetch", (event) => event.respondWith(app.fetch(event.request)));

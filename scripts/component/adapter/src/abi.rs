@@ -98,6 +98,13 @@ pub struct Slice {
 }
 
 impl Slice {
+    pub const EMPTY: Slice = Slice { at: 0, length: 0 };
+
+    /// Where bytes of the adapter are in the joined memory, until the guest runs again.
+    pub fn of(bytes: &[u8]) -> Slice {
+        Slice { at: memory::address(bytes), length: bytes.len() as u32 }
+    }
+
     pub fn load(at: u32) -> Slice {
         Slice { at: joiner::load32(at), length: joiner::load32(at + 4) }
     }

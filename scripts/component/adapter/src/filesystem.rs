@@ -162,9 +162,7 @@ impl Sink for FileStream {
 
     fn write(&self, mut bytes: &[u8]) -> core::result::Result<(), StreamError> {
         if self.file.is_writable_key {
-            keys::write(self.file.fd, self.offset.get(), bytes)?;
-            self.advance(bytes.len());
-            return Ok(());
+            return self.write_from(Slice::of(bytes));
         }
         let fd = self.file.fd();
         let appends = self.file.kind == REGULAR_FILE && self.offset.get().is_none();
@@ -174,6 +172,16 @@ impl Sink for FileStream {
             self.advance(count);
             bytes = &bytes[count..];
         }
+        Ok(())
+    }
+
+    /// A copy of a large value would take the replica's memory for good.
+    fn write_from(&self, data: Slice) -> core::result::Result<(), StreamError> {
+        if !self.file.is_writable_key {
+            return self.write(&data.bytes());
+        }
+        keys::write(self.file.fd, self.offset.get(), data)?;
+        self.advance(data.length as usize);
         Ok(())
     }
 }
@@ -221,8 +229,7 @@ impl Listing {
 
 /// Opens a path below the root directory for the adapter itself.
 fn open_to_read(path: &[u8]) -> Result<Rc<File>> {
-    let path = Slice { at: address(path), length: path.len() as u32 };
-    Ok(File::root().ok_or(Errno::NOENT)?.open(0, path, 0, READ)?.0)
+    Ok(File::root().ok_or(Errno::NOENT)?.open(0, Slice::of(path), 0, READ)?.0)
 }
 
 /// The contents of a file. The path is relative to the root directory.

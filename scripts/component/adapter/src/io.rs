@@ -63,10 +63,14 @@ impl Output {
         self.attempt(|it| it.write(bytes))
     }
 
+    fn write_from(&self, data: Slice) -> Result<(), StreamError> {
+        self.attempt(|it| it.write_from(data))
+    }
+
     fn write_all(&self, mut rest: Slice) -> Result<(), StreamError> {
         loop {
             let length = rest.length.min(self.ready().room()? as u32);
-            self.write(&Slice { length, ..rest }.bytes())?;
+            self.write_from(Slice { length, ..rest })?;
             rest = Slice { at: rest.at + length, length: rest.length - length };
             if rest.length == 0 {
                 return Ok(());
@@ -130,7 +134,7 @@ exports! { "wasi:io/streams":
     }
 
     "[method]output-stream.check-write"(this: Rc<Output>) -> memory { this.room() }
-    "[method]output-stream.write"(this: Rc<Output>, data[n]: Slice) -> memory { this.write(&data.bytes()) }
+    "[method]output-stream.write"(this: Rc<Output>, data[n]: Slice) -> memory { this.write_from(data) }
     "[method]output-stream.blocking-write-and-flush"(this: Rc<Output>, data[n]: Slice) -> memory {
         this.write_all(data)
     }

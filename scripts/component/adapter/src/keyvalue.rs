@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::abi::{Slice, exports, give_list, lower_as};
 use crate::handles::{Own, own};
-use crate::store::{self, Answer, NO_VALUE, Operation};
+use crate::store::{self, Answer, Operation};
 use crate::system::Errno;
 
 /// With every byte escaped, the pattern for its keys is still no longer than a key.
@@ -25,8 +25,8 @@ enum Error {
 type Result<T, E = Error> = core::result::Result<T, E>;
 
 lower_as!(Error => (u8, Slice), |it| match it {
-    Error::NoSuchStore => (0, NO_VALUE),
-    Error::AccessDenied => (1, NO_VALUE),
+    Error::NoSuchStore => (0, Slice::EMPTY),
+    Error::AccessDenied => (1, Slice::EMPTY),
     Error::Other(text) => (2, crate::abi::give(text.as_bytes())),
 });
 
@@ -56,7 +56,7 @@ fn if_present(outcome: Result<Answer, Errno>) -> Result<Option<Answer>> {
 }
 
 fn get(key: &[u8]) -> Result<Option<Answer>> {
-    if_present(store::ask(Operation::Get, key, NO_VALUE, 0))
+    if_present(store::ask(Operation::Get, key, Slice::EMPTY, 0))
 }
 
 fn give_value(key: &[u8]) -> Result<Option<Slice>> {
@@ -94,11 +94,11 @@ impl Bucket {
 
     /// Returns whether the key has existed.
     fn apply(&self, operation: Operation, key: Slice) -> Result<bool> {
-        Ok(if_present(store::ask(operation, &self.key(key), NO_VALUE, 0))?.is_some())
+        Ok(if_present(store::ask(operation, &self.key(key), Slice::EMPTY, 0))?.is_some())
     }
 
     fn add(&self, key: Slice, delta: u64) -> Result<u64> {
-        Ok(store::ask(Operation::Add, &self.key(key), NO_VALUE, delta)?.number()?)
+        Ok(store::ask(Operation::Add, &self.key(key), Slice::EMPTY, delta)?.number()?)
     }
 
     /// Keeps the values in the adapter, because the guest could not free them after a later failure.
@@ -121,7 +121,7 @@ impl Bucket {
         let mut keys = Vec::new();
         let mut bytes = 0;
         loop {
-            let page = store::ask(Operation::Scan, &pattern, NO_VALUE, cursor)?.bytes()?;
+            let page = store::ask(Operation::Scan, &pattern, Slice::EMPTY, cursor)?.bytes()?;
             let mut items = store::items(&page);
             let next = items.next().and_then(parse_cursor);
             let names = items.filter_map(|key| key.strip_prefix(&self.prefix[..]));
@@ -149,7 +149,7 @@ struct Cas {
 
 impl Cas {
     fn new(key: Vec<u8>) -> Result<Own<Cas>> {
-        let version = store::ask(Operation::Version, &key, NO_VALUE, 0)?.number()?;
+        let version = store::ask(Operation::Version, &key, Slice::EMPTY, 0)?.number()?;
         Ok(own(Cas { key, version }))
     }
 

@@ -28,8 +28,6 @@ pub enum Operation {
 
 const FETCH: u32 = 268;
 
-pub const NO_VALUE: Slice = Slice { at: 0, length: 0 };
-
 /// The bytes of an answer, which the node keeps until the next request.
 pub struct Answer {
     length: u32,

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cell::Cell;
 
-use crate::abi::lower_as;
+use crate::abi::{Slice, lower_as};
 use crate::handles::{Own, own};
 use crate::http_error;
 use crate::system::Errno;
@@ -52,6 +52,11 @@ pub trait Source {
 pub trait Sink {
     fn room(&self, wait: &mut Wait) -> Result<usize, StreamError>;
     fn write(&self, bytes: &[u8]) -> Result<(), StreamError>;
+
+    /// Writes bytes of the guest.
+    fn write_from(&self, data: Slice) -> Result<(), StreamError> {
+        self.write(&data.bytes())
+    }
 }
 
 pub struct Stream<T: ?Sized> {

@@ -99,7 +99,9 @@ fn one_instance_survives_too(cluster: &Cluster) -> Result<()> {
 fn values_are_whole(cluster: &Cluster, program: &str) -> Result<()> {
     cluster.run(&["rm", "single"])?;
     cluster.run(&["run", program, "--name", "writer", "--memory", "4"])?;
-    for (length, expected) in [(200_000, 200_000), (1 << 20, 1 << 20), (100, 100), (1_200_000, 100)]
+    const MOST: usize = 1 << 20;
+    for (length, expected) in
+        [(200_000, 200_000), (MOST, MOST), (100, 100), (1_200_000, 100), (MOST, MOST)]
     {
         let reply = cluster.proxy(1, "writer", &format!("/store/{length}"))?;
         ensure!((reply.status == 200) == (length == expected), "{length} bytes give {reply}");
