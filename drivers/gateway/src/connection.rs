@@ -104,7 +104,7 @@ impl Connection {
             is_tcp_over: false,
             is_aborted: false,
             reset_at: None,
-other_machine: None,
+            other_machine: None,
         })
     }
 
@@ -126,7 +126,10 @@ other_machine: None,
         now: Duration,
     ) -> io::Result<Self> {
         let mut connection = Connection::new(Socket::new(Domain::IPV4, Type::STREAM, None)?, true)?;
-        connection.tcp_mut().listen(target.port()).map_err(|error| io::Error::other(error.to_string()))?;
+        connection
+            .tcp_mut()
+            .listen(target.port())
+            .map_err(|error| io::Error::other(error.to_string()))?;
         stack.receive(syn, &mut connection.sockets, outbox, now);
         if connection.tcp().state() != State::SynReceived {
             return Err(io::ErrorKind::InvalidData.into());

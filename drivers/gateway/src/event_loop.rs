@@ -169,7 +169,10 @@ impl Gateway {
                     Command::Plug(port) => self.plug(port)?,
                     Command::Attach(node) => {
                         self.detach(node.id);
-                        self.shared.ports.inward.extend(node.forwards.iter().map(|it| it.host_port));
+                        self.shared
+                            .ports
+                            .inward
+                            .extend(node.forwards.iter().map(|it| it.host_port));
                         self.peers.insert(node.id, Peer::new(self.station, node, &self.shared));
                     }
                     Command::Detach(id) => self.detach(id),
@@ -178,7 +181,8 @@ impl Gateway {
                         self.shared.ports.allowed = ports;
                     }
                     Command::Expose(forwards) => {
-                        self.shared.ports.exposed = forwards.iter().map(|it| it.host_port).collect();
+                        self.shared.ports.exposed =
+                            forwards.iter().map(|it| it.host_port).collect();
                         self.exposed.set(forwards, &self.shared);
                     }
                     Command::Close(port) => {

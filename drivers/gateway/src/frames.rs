@@ -92,7 +92,7 @@ fn classify_payload<'a>(ip: &Ipv4Packet<&'a [u8]>) -> Option<Content<'a>> {
         IpProtocol::Tcp => {
             let tcp = TcpPacket::new_checked(payload).ok()?;
             Some(Content::Segment {
-to: ip.dst_addr(),
+                to: ip.dst_addr(),
                 ports: Ports { gateway: tcp.dst_port(), node: tcp.src_port() },
                 syn: (tcp.syn() && !tcp.ack() && tcp.verify_checksum(&from, &to))
                     .then(|| tcp.seq_number()),

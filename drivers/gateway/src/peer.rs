@@ -192,7 +192,10 @@ impl Peer {
             }
             // The ports alone identify a connection, so a second one with them is refused.
             Content::Segment { to, ports, .. }
-                if self.connections.get(&ports).is_some_and(|it| it.other_machine.unwrap_or(self.stack.own.ip) != to) =>
+                if self
+                    .connections
+                    .get(&ports)
+                    .is_some_and(|it| it.other_machine.unwrap_or(self.stack.own.ip) != to) =>
             {
                 self.stack.receive_other(frame, &mut shared.outbox, now)
             }
@@ -207,7 +210,8 @@ impl Peer {
                     let outbox = &mut shared.outbox;
                     connection.handle_segment(frame, payload_bytes, stack, outbox, now);
                     self.touched.insert(ports);
-                } else if syn.is_none_or(|syn| self.connect_out(frame, syn, to, ports, shared).is_err())
+                } else if syn
+                    .is_none_or(|syn| self.connect_out(frame, syn, to, ports, shared).is_err())
                 {
                     self.stack.receive_other(frame, &mut shared.outbox, now);
                 }
@@ -225,7 +229,9 @@ impl Peer {
     ) -> io::Result<()> {
         let wanted = SocketAddrV4::new(to, ports.gateway);
         let target = shared.ports.target(wanted, self.stack.own.ip, frames::is_forwarded(frame));
-        let target = target.filter(|_| self.outgoing < OUTGOING_MAX).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let target = target
+            .filter(|_| self.outgoing < OUTGOING_MAX)
+            .ok_or(io::ErrorKind::ConnectionRefused)?;
         let stack = &mut self.stack;
         let outbox = &mut shared.outbox;
         let mut connection = Connection::outgoing(frame, target, stack, outbox, shared.now)?;
@@ -237,7 +243,10 @@ impl Peer {
     /// Resets the node's connections to all other ports of the host.
     pub(crate) fn restrict(&mut self, allowed: &BTreeSet<u16>) {
         for (ports, connection) in &mut self.connections {
-            if connection.is_outgoing && connection.other_machine.is_none() && !allowed.contains(&ports.gateway) {
+            if connection.is_outgoing
+                && connection.other_machine.is_none()
+                && !allowed.contains(&ports.gateway)
+            {
                 connection.abort();
                 self.touched.insert(*ports);
             }

@@ -104,7 +104,9 @@ pub(crate) struct Container {
     /// Whether it runs in slices, and is replaced by its snapshot between them.
     is_restless: bool,
     may_have_pool: bool,
+    /// Of the latest request to the store, and of all that have no reply.
     ticket: Ticket,
+    pending: Vec<Ticket>,
     /// What it has told its owner, without what a restored process repeats.
     pub(crate) history: Vec<String>,
 }
@@ -135,6 +137,7 @@ impl Container {
             is_restless,
             may_have_pool: false,
             ticket: Ticket(0),
+            pending: Vec::new(),
             history: Vec::new(),
         }
     }
@@ -165,10 +168,23 @@ impl Container {
                 return streams.connect(0).into_iter().for_each(|it| _ = streams.send(it, b"GET"));
             }
             13 => return self.now += Duration::from_secs(input.below(64).into()),
+            14 => ("fd_advise", self.request_without_path(input)),
             _ => return self.step(input),
         };
         testing::begin(&mut self.process, name, &arguments);
         self.run();
+    }
+
+    /// The arguments for one of the requests of `wasi:keyvalue`, or for fetching its answer.
+    fn request_without_path(&mut self, input: &mut Input<'_>) -> [u64; 4] {
+        const ROOT: u64 = 4;
+        const FIRST_ADVICE: u64 = 260;
+        const FETCH: u64 = 268;
+        let value_at = [DATA, testing::MEMORY_BYTES - 30][usize::from(input.below(2))];
+        let block = [PATHS | size(input) << 32, value_at | size(input) << 32];
+        testing::poke(&mut self.process, VECTORS, block.map(u64::to_le_bytes).as_flattened());
+        let advice = FETCH.min(FIRST_ADVICE + u64::from(input.below(12)));
+        [ROOT, VECTORS, input.below(10).into(), advice]
     }
 
     /// One call or one action of the owner, and what follows from it.
@@ -209,7 +225,10 @@ impl Container {
     fn drain(&mut self) {
         while let Some(output) = self.process.poll_output() {
             match output {
-                Output::Store { ticket, .. } if ticket != self.ticket => self.ticket = ticket,
+                Output::Store { ticket, .. } if ticket > self.ticket => {
+                    self.ticket = ticket;
+                    self.pending.push(ticket);
+                }
                 Output::Closed { .. } => {}
                 _ => continue,
             }
@@ -238,9 +257,14 @@ impl Container {
                     Reply::Exists,
                     Reply::Unknown,
                 ];
+                let others = [Reply::Number(7), Reply::Changed];
+                let index = stream.0 as usize % self.pending.len().max(1);
+                let ticket = self.pending.get(index).copied().unwrap_or(self.ticket);
+                self.pending.retain(|it| *it != ticket);
                 // The first one that fits.
-                for reply in &replies[usize::from(input.below(16)).saturating_sub(10)..] {
-                    _ = self.process.handle_reply(self.ticket, *reply, self.now);
+                let first = usize::from(input.below(16)).saturating_sub(10);
+                for reply in others[..first.min(1) + 1].iter().chain(&replies[first..]) {
+                    _ = self.process.handle_reply(ticket, *reply, self.now);
                 }
             }
         }

@@ -94,8 +94,12 @@ pub const PLATFORMS: Resource = files(&["docs/operate/platforms.md"]);
 pub const TIMER: Resource = files(&["docs/examples/systemd"]);
 pub const PROMETHEUS: Resource = files(&["docs/examples/prometheus"]);
 pub const APPLICATION: Resource = files(&["docs/use/containers.md", "docs/examples"]);
-pub const LANGUAGES: Resource =
-    files(&["docs/use/languages.md", "docs/examples", "scripts/toolchains"]);
+pub const LANGUAGES: Resource = files(&[
+    "docs/use/languages.md",
+    "docs/use/interfaces.md",
+    "docs/examples",
+    "scripts/toolchains",
+]);
 
 /// Packages also contain the manual, but no test reads it there.
 pub const PACKAGE: Resource = Resource {

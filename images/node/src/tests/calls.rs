@@ -42,10 +42,7 @@ fn call(world: &mut World, target: &str, kind: &str) -> (ConnectionId, String) {
 fn assert_refused(answer: &str, status: u16, reason: &str) {
     assert!(answer.len() <= 512 && answer.ends_with("\r\n\r\n"), "not '{reason}': {answer}");
     let parsed = Answer::of(answer);
-    assert!(
-        parsed.status == status && parsed.field("coterie-error").contains(reason),
-        "{answer}"
-    );
+    assert!(parsed.status == status && parsed.field("coterie-error").contains(reason), "{answer}");
 }
 
 /// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no answer.

@@ -137,7 +137,8 @@ impl Containers {
             // The program is about to be stopped, and must not act on what it would learn.
             _ => return,
         };
-        if let Some(mut span) = run.store_call.take() {
+        if let Some(index) = run.store_calls.iter().position(|(it, _)| *it == access.ticket) {
+            let (_, mut span) = run.store_calls.swap_remove(index);
             self.tunnels.program_ends.spans.end_store_call(
                 &mut span,
                 access.operation,

@@ -397,7 +397,8 @@ impl Containers {
                         keys::answer(process, ticket, access.operation, &outcome, now);
                     } else {
                         let cause = process.streams().served();
-                        run.store_call = tunnels.program_ends.trace_store_call(epoch, cause, now);
+                        let span = tunnels.program_ends.trace_store_call(epoch, cause, now);
+                        run.store_calls.extend(span.map(|span| (ticket, span)));
                     }
                 }
             }

@@ -59,8 +59,8 @@ pub(super) struct RunningReplica {
     pub(super) rest: Duration,
     /// When the current wait after a slice ends.
     pub(super) rests_until: Option<Instant>,
-    /// The span of the call to the store that the program waits for.
-    pub(super) store_call: Option<trace::OpenSpan>,
+    /// The spans of the calls to the store that the program waits for.
+    pub(super) store_calls: Vec<(wasi::Ticket, trace::OpenSpan)>,
     /// The length of the slices that the program has had on this node.
     pub(super) cpu_time: Duration,
     /// The program's place among the [`Turns`].
@@ -90,7 +90,7 @@ impl RunningReplica {
             is_frozen: false,
             rest: Duration::ZERO,
             rests_until: None,
-            store_call: None,
+            store_calls: Vec::new(),
             cpu_time: Duration::ZERO,
             virtual_time: Instant::ORIGIN,
             is_queued: false,

@@ -7,6 +7,8 @@ use sched::spec::{NO_CPU_LIMIT, Template};
 const MIB: u64 = 1 << 20;
 /// For each further instance of a pool: what a small component writes, and the buffers of two connections.
 const INSTANCE_BYTES: u64 = 256 << 10;
+/// A replica with this much memory can read and write the largest values of the store.
+const STORE_MEMORY_MIB: u64 = 4;
 /// The code of a module follows at most a dozen standard sections, and a few custom ones.
 const SECTIONS_MAX: usize = 64;
 /// Whoever asks for at most this many thousandths of a processor has probably meant whole processors.
@@ -37,12 +39,12 @@ pub(super) fn derive(
     if given.memory && given.cpu {
         return Ok(());
     }
-    let Program { code_bytes, is_go } = examine(read)?;
+    let Program { code_bytes, is_go, uses_store } = examine(read)?;
     let (memory_mib, cpu_millis) = match (code_bytes >> 10, is_go) {
         // Its collector lets the heap reach 4 MiB, and each connection has stacks and buffers.
         (..4_096, true) => (8, 250),
         (_, true) => (16, 250),
-        (..384, _) => (1, 50),
+        (..384, _) => (if uses_store { STORE_MEMORY_MIB } else { 1 }, 50),
         // A small interpreter, or a database with its cache.
         (..2_048, _) => (4, 100),
         (..4_096, _) => (8, 250),
@@ -92,24 +94,31 @@ struct Program {
     code_bytes: usize,
     /// Whether Go has built the module.
     is_go: bool,
+    /// Whether it was joined from a component that uses the store.
+    uses_store: bool,
 }
 
 /// Reads the headers of a module's sections. The node finds out if the module is malformed.
 fn examine(read: ReadAt<'_>) -> anyhow::Result<Program> {
     let mut offset = PREAMBLE_BYTES;
     let mut is_go = false;
+    let mut uses_store = false;
     for _ in 0..SECTIONS_MAX {
         let header = read(offset)?;
         let Some(last) = header.iter().skip(1).take(5).position(|byte| *byte < 0x80) else { break };
         let (digits, content) = header[1..].split_at(last + 1);
         let size = digits.iter().rfold(0, |size, digit| size << 7 | usize::from(digit & 0x7f));
         if header[0] == CODE_SECTION {
-            return Ok(Program { code_bytes: size, is_go });
+            return Ok(Program { code_bytes: size, is_go, uses_store });
         }
-        is_go |= header[0] == CUSTOM_SECTION && content.starts_with(b"\x0ago:buildid");
+        if let (CUSTOM_SECTION, [length, rest @ ..]) = (header[0], content) {
+            let name = rest.get(..usize::from(*length));
+            is_go |= name == Some(b"go:buildid");
+            uses_store |= name == Some(component::STORE_SECTION.as_bytes());
+        }
         offset += 1 + digits.len() + size;
     }
-    Ok(Program { code_bytes: 0, is_go })
+    Ok(Program { code_bytes: 0, is_go, uses_store })
 }
 
 #[cfg(test)]
@@ -135,6 +144,7 @@ mod tests {
         let go = |code_kib| module(b"\0\x8b\x80\x80\x80\0\x0ago:buildid", code_kib);
         assert_eq!([1_541, 6_747].map(|size| needs(&go(size), false)), [(8, 250), (16, 250)]);
         assert_eq!(needs(&go(1_541), true), (1, 250));
+        assert_eq!(needs(&module(b"\0\x0e\x0dcoterie.store", 100), false), (4, 50));
     }
 
     #[test]

@@ -94,7 +94,8 @@ fn an_update_that_only_fails_is_rolled_back(cluster: &Cluster, program: &str) ->
         Ok(())
     };
     let update = ["run", program, "--name", "single", "--env", "VERSION=2"];
-    threads::during([()], client, || cluster.fails(&update, &["was rolled back", "trapped"])).map(drop)
+    threads::during([()], client, || cluster.fails(&update, &["was rolled back", "trapped"]))
+        .map(drop)
 }
 
 fn one_instance_survives_too(cluster: &Cluster) -> Result<()> {
@@ -110,7 +111,7 @@ fn one_instance_survives_too(cluster: &Cluster) -> Result<()> {
 /// A write that is too large leaves the old value.
 fn values_are_whole(cluster: &Cluster, program: &str) -> Result<()> {
     cluster.run(&["rm", "single"])?;
-    cluster.run(&["run", program, "--name", "writer", "--memory", "4"])?;
+    cluster.run(&["run", program, "--name", "writer"])?;
     const MOST: usize = 1 << 20;
     for (length, expected) in
         [(200_000, 200_000), (MOST, MOST), (100, 100), (1_200_000, 100), (MOST, MOST)]
