@@ -503,6 +503,108 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/server-authorities:
+    get:
+      summary: The further authorities that nodes trust for outside servers
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ClientAuthority"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/server-authorities/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Creates or replaces an authority, from its certificates in PEM
+      requestBody:
+        required: true
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes an authority
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/front-door:
+    get:
+      summary: Whether the front door is open, and its ports
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/FrontDoor"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Opens the front door
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                http_port: {type: integer, default: 80}
+                https_port: {type: integer, default: 443}
+                redirect_port: {type: integer, default: 443}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Closes the front door
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/acme:
+    get:
+      summary: The ACME directory, and the state of each host name
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Acme"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Sets the ACME account
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [directory, terms_agreed]
+              properties:
+                directory: {type: string}
+                email: {type: string}
+                terms_agreed: {type: boolean}
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Forgets the account and its key
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/acme/hosts/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Adds a host name that gets a certificate
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Orders its certificate now
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Stops renewing its certificate
+      responses:
+        "200": {$ref: "#/components/responses/SecurityChange"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -2196,6 +2298,30 @@ components:
         subjects: {type: string}
         expires_unix_seconds: {type: integer}
         days_left: {type: integer}
+    FrontDoor:
+      type: object
+      properties:
+        is_open: {type: boolean}
+        http_port: {type: integer, nullable: true}
+        https_port: {type: integer, nullable: true}
+        redirect_port: {type: integer, nullable: true}
+    Acme:
+      type: object
+      properties:
+        directory: {type: string, nullable: true}
+        email: {type: string, nullable: true}
+        hosts:
+          type: array
+          items:
+            type: object
+            properties:
+              host: {type: string}
+              state: {type: string, enum: [pending, valid, failing, expired]}
+              expires_unix_seconds: {type: integer, nullable: true}
+              days_left: {type: integer, nullable: true}
+              next_order_seconds: {type: integer, nullable: true}
+              failures: {type: integer}
+              error: {type: string, nullable: true}
     OwnCertificate:
       type: object
       properties:

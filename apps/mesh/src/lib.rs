@@ -23,6 +23,6 @@ mod service_mesh;
 pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
 pub use meshconfig as config;
 pub use service_mesh::{
-    Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, REPLICA_CHECK_NETWORK,
+    Attempt, Counters, Event, Explained, FrontDoor, Host, MESH_PORT, Output, REPLICA_CHECK_NETWORK,
     REPLICA_NETWORK, Request, Resolution, ServiceMesh, callee_for, callee_of,
 };

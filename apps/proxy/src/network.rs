@@ -32,6 +32,8 @@ pub struct Termination {
     pub host: alloc::string::String,
     /// Whether it has HTTP.
     pub is_http: bool,
+    /// Whether the client is a visitor, who has no identity.
+    pub is_public: bool,
 }
 
 /// How many more streams there can be.

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use base::codec::record;
 use tls::Certificate;
 
-use crate::Refused;
+use crate::{Acme, FrontDoor, Refused};
 
 /// Maximum number of further host names. Every handshake carries them all.
 const HOST_NAMES_MAX: usize = 32;
@@ -27,9 +27,20 @@ pub struct Additions {
     pub client_authorities: Vec<Arc<OutsideAuthority>>,
     /// The authorities that nodes trust for outside servers, beside the public ones. Invariant: sorted by name.
     pub server_authorities: Vec<Arc<OutsideAuthority>>,
+    /// `None` while it is closed. Invariant: it shares the port of management only if the cluster is locked.
+    pub front_door: Option<FrontDoor>,
+    /// The certificates that the cluster orders itself.
+    pub acme: Acme,
 }
 
-record!(Additions { by_address, host_names, client_authorities, server_authorities });
+record!(Additions {
+    by_address,
+    host_names,
+    client_authorities,
+    server_authorities,
+    front_door,
+    acme
+});
 
 /// An authority outside the cluster, which vouches for clients or for servers.
 #[derive(Clone, PartialEq, Eq, Debug)]

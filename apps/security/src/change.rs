@@ -11,9 +11,10 @@ use base::{Name, NodeId};
 use crypto::Digest;
 
 use crate::additions::set_listed;
+use crate::front_door::NEEDS_LOCK;
 use crate::{
-    Additions, Anchor, CERTIFICATES_MAX_BYTES, Members, Origin, OutsideAuthority, OwnCertificate,
-    Resealed, SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
+    AcmeChange, Additions, Anchor, CERTIFICATES_MAX_BYTES, FrontDoor, Members, Origin,
+    OutsideAuthority, OwnCertificate, Resealed, SECRET_MAX_BYTES, SECRETS_MAX_BYTES, Secret, State,
 };
 
 const ACTOR_MAX_BYTES: usize = 64;
@@ -100,6 +101,10 @@ pub enum Action {
     PutServerAuthority(OutsideAuthority),
     /// Deletes the authority for outside servers with this name.
     DeleteServerAuthority(String),
+    /// Opens the front door, or closes it.
+    SetFrontDoor(Option<FrontDoor>),
+    /// Changes what the cluster orders by ACME, or records the result of an order.
+    Acme(AcmeChange),
 }
 
 choice!(Action {
@@ -127,6 +132,8 @@ choice!(Action {
     22 => BackedUp,
     23 => PutServerAuthority(authority),
     24 => DeleteServerAuthority(name),
+    25 => SetFrontDoor(door),
+    26 => Acme(change),
 });
 
 /// Why a command has changed nothing.
@@ -141,6 +148,9 @@ pub enum Refused {
     /// A name is invalid.
     #[error("{0}")]
     Invalid(&'static str),
+    /// The rest of the state does not allow the change.
+    #[error("{0}")]
+    Conflict(&'static str),
     /// A secret is too large.
     #[error("a secret has at most {SECRET_MAX_BYTES} bytes")]
     TooLarge,
@@ -176,9 +186,16 @@ impl State {
         Ok(count)
     }
 
-    /// The additions share the room of the certificates, so that snapshots need no more than before.
+    /// Checks the invariants of the additions. They share the room of the certificates, so that snapshots need
+    /// no more than before.
     fn check_additions(&self) -> Result<(), Refused> {
-        let bytes = || self.certificates.to_bytes().len() + self.additions.to_bytes().len();
+        if self.additions.front_door.is_some_and(|it| it.shares_port()) && !self.policy.is_locked()
+        {
+            return Err(NEEDS_LOCK);
+        }
+        let reserved = self.additions.acme.reserved_bytes();
+        let bytes =
+            || self.certificates.to_bytes().len() + self.additions.to_bytes().len() + reserved;
         let fits = self.additions == Additions::default() || bytes() <= CERTIFICATES_MAX_BYTES;
         if fits { Ok(()) } else { Err(Refused::Full(CERTIFICATES_MAX_BYTES)) }
     }
@@ -211,11 +228,8 @@ impl State {
             }
             Action::PutSecret(secret) => put(secrets, secret, |it| &it.name, SECRETS_MAX_BYTES)?,
             Action::DeleteSecret(name) => secrets.extract_if(.., |it| it.name == *name).count() > 0,
-            Action::PutCertificate(new) | Action::PutCertificateForAddresses(new) => {
-                let is_by_address = matches!(action, Action::PutCertificateForAddresses(_));
-                put(certificates, new, |it| &it.name, CERTIFICATES_MAX_BYTES)?
-                    | set_listed(&mut additions.by_address, &new.name, is_by_address)
-            }
+            Action::PutCertificate(new) => self.put_certificate(new, false)?,
+            Action::PutCertificateForAddresses(new) => self.put_certificate(new, true)?,
             Action::DeleteCertificate(name) => {
                 set_listed(&mut additions.by_address, name, false);
                 certificates.extract_if(.., |it| it.name == *name).count() > 0
@@ -234,6 +248,11 @@ impl State {
             Action::DeleteServerAuthority(name) => {
                 additions.server_authorities.extract_if(.., |it| it.name == *name).count() > 0
             }
+            Action::SetFrontDoor(door) => {
+                door.as_ref().map_or(Ok(()), FrontDoor::check)?;
+                core::mem::replace(&mut additions.front_door, *door) != *door
+            }
+            Action::Acme(change) => self.change_acme(change, unix_ms / 1_000)?,
             Action::Rotate { .. } if authorities.previous.is_some() => false,
             Action::Rotate { origin, domain } => {
                 authorities.domain = Some(*domain);
@@ -264,6 +283,16 @@ impl State {
             }
         };
         Ok(is_changed.into())
+    }
+
+    /// Creates or replaces a certificate of the owner. Returns whether anything has changed.
+    pub(crate) fn put_certificate(
+        &mut self,
+        new: &OwnCertificate,
+        is_by_address: bool,
+    ) -> Result<bool, Refused> {
+        Ok(put(&mut self.certificates, new, |it| &it.name, CERTIFICATES_MAX_BYTES)?
+            | set_listed(&mut self.additions.by_address, &new.name, is_by_address))
     }
 }
 
@@ -297,6 +326,8 @@ impl Action {
             Action::PutServerAuthority(_) | Action::DeleteServerAuthority(_) => {
                 Some("authorities for servers")
             }
+            Action::SetFrontDoor(_) => Some("the front door"),
+            Action::Acme(_) => Some("ACME"),
             Action::RotateToken { .. } | Action::RetireToken => Some("replacing the token"),
             Action::BackedUp => Some("the date of the latest backup"),
             _ => None,
@@ -332,6 +363,11 @@ impl Action {
             Action::DeleteClientAuthority(name) => format!("delete client authority {name}"),
             Action::PutServerAuthority(it) => format!("set server authority {}", it.name),
             Action::DeleteServerAuthority(name) => format!("delete server authority {name}"),
+            Action::SetFrontDoor(Some(FrontDoor { http_port, https_port, .. })) => {
+                format!("open the front door on ports {http_port} and {https_port}")
+            }
+            Action::SetFrontDoor(None) => "close the front door".into(),
+            Action::Acme(change) => change.describe(),
             Action::Rotate { origin: Origin { key: Some(key), .. }, .. } => {
                 format!("rotate the authority, under the master key {key}")
             }

@@ -8,9 +8,11 @@
 
 extern crate alloc;
 
+mod acme;
 mod additions;
 mod audit;
 mod change;
+mod front_door;
 mod issuer;
 mod resealing;
 mod state;
@@ -23,9 +25,11 @@ pub const VERSION: u32 = 9;
 /// The version of the cluster that introduced what [`Action::unsupported`] names.
 pub const CERTIFICATES_VERSION: u32 = 11;
 
+pub use acme::{ACME_HOSTS_MAX, Acme, AcmeAccount, AcmeChange, AcmeHost};
 pub use additions::{Additions, OutsideAuthority};
 pub use audit::{Anchor, Head, RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
+pub use front_door::FrontDoor;
 pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH, Spread};
 pub use resealing::Resealed;
 pub use state::{

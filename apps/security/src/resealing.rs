@@ -31,11 +31,13 @@ struct Sealed<'a> {
 }
 
 impl State {
-    /// All secrets, and the keys of all certificates.
+    /// All secrets, the key of the ACME account, and the keys of all certificates.
     fn sealed(&self) -> impl Iterator<Item = Sealed<'_>> {
         let secrets = self
             .secrets
             .iter()
+            .map(|secret| &**secret)
+            .chain(self.additions.acme.account.as_ref().map(|it| &it.key))
             .map(|secret| Sealed { secret_name: Some(&secret.name), bytes: &secret.sealed });
         let certificates = self
             .certificates
@@ -92,6 +94,10 @@ impl State {
             Arc::make_mut(it).sealed.clone_from(new);
         } else if let Some(it) = self.certificates.iter_mut().find(|it| is_old(&it.sealed_key)) {
             Arc::make_mut(it).sealed_key.clone_from(new);
+        } else if let Some(it) =
+            self.additions.acme.account.as_mut().filter(|it| is_old(&it.key.sealed))
+        {
+            it.key.sealed.clone_from(new);
         }
     }
 }

@@ -24,7 +24,7 @@ record!(Failure { kind, text });
 pub enum FailureKind {
     /// The change is invalid in any state.
     Invalid,
-    /// The state has no room for the change, or another user has its credential.
+    /// The state has no room for the change or forbids it, or another user has its credential.
     Conflict,
     /// The secret is too large.
     TooLarge,
@@ -38,9 +38,9 @@ choice!(FailureKind { 0 => Invalid, 1 => Conflict, 2 => TooLarge, 3 => Exists })
 pub fn encode(result: Result<usize, Refused>) -> Vec<u8> {
     let describe = |refused: Refused| {
         let kind = match refused {
-            Refused::Full(_) | Refused::Policy(PolicyError::Full | PolicyError::Shared) => {
-                FailureKind::Conflict
-            }
+            Refused::Full(_)
+            | Refused::Conflict(_)
+            | Refused::Policy(PolicyError::Full | PolicyError::Shared) => FailureKind::Conflict,
             Refused::TooLarge => FailureKind::TooLarge,
             Refused::Exists => FailureKind::Exists,
             Refused::Invalid(_) | Refused::Policy(_) => FailureKind::Invalid,

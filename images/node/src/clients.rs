@@ -15,6 +15,7 @@ mod protocol;
 mod redis;
 mod stacks;
 mod streams;
+mod visitors;
 mod vouching;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -233,6 +234,9 @@ impl Clients {
         let mut has_commands = false;
         for socket in core::mem::take(&mut self.touched) {
             has_commands |= self.serve(socket, kv, coordinator, now);
+        }
+        if !self.protocols.http.visitors.is_empty() {
+            self.hand_over_visitors(kv, now);
         }
         has_commands
     }

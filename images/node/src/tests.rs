@@ -5,6 +5,7 @@ mod calls;
 mod containers;
 mod failover;
 mod founding;
+mod front_door;
 mod group;
 mod mesh;
 mod mesh_names;

@@ -81,3 +81,31 @@ fn a_node_reaches_a_port_of_the_host_while_it_is_allowed() {
     handle.allow([].into());
     assert_eq!(node.run_until(HostStack::poll_event), Event::Closed(id));
 }
+
+#[test]
+fn a_connection_for_a_container_never_reaches_a_port_that_leads_back_to_a_node() {
+    let (gateway, handle) =
+        Gateway::new(Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP }, 8).unwrap();
+    std::thread::spawn(|| gateway.run().unwrap());
+    let mut node = Node::attach(254, &handle);
+    let servers = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [plain, of_node, exposed] = servers.each_ref().map(|it| it.local_addr().unwrap().port());
+    let forward = |host_port| vec![gateway::Forward { host_port, node_port: 80 }];
+    let station = Station { mac: [2, 0, 0, 0, 0, 1], ip: [10, 77, 0, 1].into() };
+    handle.attach(gateway::Node { id: 1, station, forwards: forward(of_node) });
+    handle.expose(forward(exposed));
+    handle.allow([plain, of_node, exposed].into());
+    for (port, is_forwarded, is_reached) in [
+        (plain, true, true),
+        (of_node, true, false),
+        (exposed, true, false),
+        (of_node, false, true),
+    ] {
+        let id = node.stack.connect((GATEWAY_IP, port).into()).unwrap();
+        if is_forwarded {
+            node.stack.mark_forwarded(id);
+        }
+        let expected = if is_reached { Event::Connected(id) } else { Event::Closed(id) };
+        assert_eq!(node.run_until(HostStack::poll_event), expected);
+    }
+}

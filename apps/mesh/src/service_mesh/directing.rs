@@ -283,7 +283,7 @@ impl Director for ServiceMesh {
             _ if self.find_on_port(port).is_some_and(|slot| self.hosts[slot].terminates_tls) => {
                 PortUse::Tls
             }
-            _ => PortUse::Tcp,
+            _ => self.use_by_visitors(port).unwrap_or(PortUse::Tcp),
         }
     }
 

@@ -49,6 +49,9 @@ pub struct Host {
     pub(super) callee: Option<proxy::Callee>,
     pub(super) terminates_tls: bool,
     pub(super) has_table: bool,
+    /// Whether the front door serves its table, and whether also without TLS.
+    pub(super) is_public: bool,
+    pub(super) allows_http: bool,
     /// Whether the registry still has the name.
     pub(super) is_registered: bool,
     /// Whether it stays without that, because another region has a service with the name.
@@ -73,6 +76,8 @@ impl Host {
             callee: None,
             terminates_tls: false,
             has_table: false,
+            is_public: false,
+            allows_http: false,
             is_registered: true,
             is_remote: false,
             users: 0,

@@ -59,9 +59,14 @@ impl ServiceMesh {
         let named = name.and_then(|name| self.find_server(name));
         let slot = match port {
             MESH_PORT if name == Some(SUMMARY_HOST) => {
-                return Some(Termination { host: SUMMARY_HOST.into(), is_http: true });
+                return Some(Termination {
+                    host: SUMMARY_HOST.into(),
+                    is_http: true,
+                    is_public: false,
+                });
             }
             MESH_PORT => named?,
+            _ if self.use_by_visitors(port).is_some() => return self.public_termination(name),
             _ => self.find_on_port(port)?,
         };
         let host = &self.hosts[slot];
@@ -73,6 +78,7 @@ impl ServiceMesh {
         Some(Termination {
             host: name.to_ascii_lowercase(),
             is_http: port == MESH_PORT && host.takes_requests(),
+            is_public: false,
         })
     }
 

@@ -10,6 +10,7 @@
 
 mod directing;
 mod explain;
+mod front_door;
 mod hosts;
 mod identity;
 mod messages;
@@ -21,6 +22,7 @@ mod synchronizing;
 #[cfg(test)]
 mod tests;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -38,6 +40,7 @@ use crate::registry::{
 };
 pub use directing::{Attempt, Request};
 pub use explain::Explained;
+pub use front_door::FrontDoor;
 pub use hosts::Host;
 use hosts::Hosts;
 pub use identity::{REPLICA_CHECK_NETWORK, REPLICA_NETWORK, callee_for, callee_of};
@@ -75,6 +78,7 @@ pub struct ServiceMesh {
     removals: Removals,
     canaries: Canaries,
     federation: Federation,
+    front_door: Option<Box<FrontDoor>>,
     /// The names whose routers report their demand for a cluster's rate limit.
     reporting: Vec<Name>,
     locality: Locality,
@@ -107,6 +111,7 @@ impl ServiceMesh {
             removals: Removals::new(node, prng.next_u64()),
             canaries: Canaries::new(node),
             federation: Federation::new(prng.next_u64(), entropy),
+            front_door: None,
             reporting: Vec::new(),
             locality,
             is_stale: false,

@@ -89,6 +89,8 @@ impl ServiceMesh {
         host.hash_key = is_hashed.then(|| policy.hash_key.clone());
         host.limits = Limits::of(policy);
         host.has_table = route.is_some();
+        host.is_public = route.is_some_and(|it| it.table.public);
+        host.allows_http = route.is_some_and(|it| it.table.allow_http);
         host.is_registered = service.is_some() || route.is_some() || release.is_some();
         self.detector.update(name, &policy.check, instances, now);
         self.leases.handle_change(now, name, registry);

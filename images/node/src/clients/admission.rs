@@ -221,7 +221,12 @@ impl Clients {
     }
 
     /// Decides whether there is room for a new client of a listener, within the limit or in the reserve.
-    fn admit(&mut self, socket: ConnectionKey, listener: &'static str, address: IpAddr) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        socket: ConnectionKey,
+        listener: &'static str,
+        address: IpAddr,
+    ) -> bool {
         if self.incoming_room() > 0 {
             self.shares.reserved.clear();
             return true;
@@ -255,7 +260,7 @@ impl Clients {
     }
 
     /// Closes a connection that was not admitted. The client of a protocol is told the reason first.
-    fn reject(&mut self, socket: ConnectionKey, protocol: Option<Kind>, now: Instant) {
+    pub(super) fn reject(&mut self, socket: ConnectionKey, protocol: Option<Kind>, now: Instant) {
         let Some(stack) = stack_mut(&mut self.stacks, socket.nic) else { return };
         self.rejected += 1;
         let Some(protocol) = protocol else { return stack.abort(socket.id) };

@@ -177,6 +177,8 @@ impl Clients {
     /// authority is no longer trusted.
     pub(crate) fn set_security(&mut self, state: &Arc<State>) {
         self.gate.host_names.clone_from(&state.additions.host_names);
+        self.gate.is_port_shared = state.policy.is_locked()
+            && state.additions.front_door.is_some_and(|it| it.shares_port());
         if let Some(issuer) = &mut self.encryption.issuer {
             issuer.set_state(state);
         }

@@ -265,7 +265,9 @@ impl Streams for Lent<'_> {
 
     fn accept_encrypted(&mut self, id: StreamId, client_hello: ClientHello) {
         let socket = ConnectionKey::from(id);
-        if id.is_local() || !self.clients.connections.contains_key(&socket) {
+        let is_reserved =
+            client_hello.is_public && self.clients.gate.is_of_management(&client_hello.host);
+        if id.is_local() || is_reserved || !self.clients.connections.contains_key(&socket) {
             return self.get(id).abort();
         }
         let identities = &mut self.clients.encryption.identities;

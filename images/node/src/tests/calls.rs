@@ -42,10 +42,7 @@ fn call(world: &mut World, target: &str, kind: &str) -> (ConnectionId, String) {
 fn assert_refused(answer: &str, status: u16, reason: &str) {
     assert!(answer.len() <= 512 && answer.ends_with("\r\n\r\n"), "not '{reason}': {answer}");
     let parsed = Answer::of(answer);
-    assert!(
-        parsed.status == status && parsed.field("coterie-error").contains(reason),
-        "{answer}"
-    );
+    assert!(parsed.status == status && parsed.field("coterie-error").contains(reason), "{answer}");
 }
 
 /// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no answer.
@@ -162,7 +159,9 @@ fn an_outside_call_is_resolved_and_relayed_until_both_sides_have_closed() {
 
 #[test]
 fn outside_calls_never_reach_the_cluster_and_failures_say_why() {
-    let world = &mut start("coterie.dns=10.77.0.2 coterie.urls=http://127.0.0.1:{8100+id}");
+    let world = &mut start(
+        "coterie.dns=10.77.0.2 coterie.outside=none coterie.urls=http://127.0.0.1:{8100+id}",
+    );
     world.administer("PUT /v1/host-names/balancer.test", "");
     let long = format!("{}invalid:1", "abcdefgh.".repeat(27));
     for (target, status, reason) in [

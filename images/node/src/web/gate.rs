@@ -77,6 +77,8 @@ pub(crate) struct Gate {
     names: Option<Vec<String>>,
     /// The host names that the owner has given to all nodes.
     pub(crate) host_names: Vec<String>,
+    /// Whether visitors of the front door come to the same port. Invariant: the cluster is then locked.
+    pub(crate) is_port_shared: bool,
 }
 
 impl Gate {
@@ -89,6 +91,7 @@ impl Gate {
             nodes: Vec::new(),
             names: None,
             host_names: Vec::new(),
+            is_port_shared: false,
         };
         gate.set_peers(&[]);
         gate
@@ -130,6 +133,13 @@ impl Gate {
         self.is_name_of_node(name)
             || self.host_names.iter().any(|it| it == name)
             || self.nodes.iter().any(|(_, url)| is_in(url))
+    }
+
+    /// Whether a host name in lower case, or an address, belongs to management. No route table gets it.
+    pub(crate) fn is_of_management(&self, host: &str) -> bool {
+        ["localhost", security::NODE_HOST].contains(&host)
+            || !base::host::is_host_name(host)
+            || self.is_given_to_nodes(host)
     }
 
     pub(crate) fn nodes(&self) -> &[(NodeId, String)] {

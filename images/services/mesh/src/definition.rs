@@ -31,7 +31,7 @@ pub const VERSION: u32 = 6;
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
-    capabilities: &[Capability::Memory, Capability::Network],
+    capabilities: &[Capability::Memory, Capability::Network, Capability::Secrets],
     ports: &[MESH_PORT, dns::PORT],
     udp_ports: &[dns::PORT..=dns::PORT, dns::QUERY_PORTS],
     machine: Some(MachineDefinition {

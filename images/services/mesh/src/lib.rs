@@ -17,6 +17,7 @@ mod metrics;
 mod network;
 mod operation;
 mod outside;
+mod ports;
 mod queries;
 mod receipt;
 mod regions;
@@ -41,7 +42,7 @@ use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
 use service::{
     Delivery, Effect, Event, MemoryEffect, NetworkEffect, Outcome, Position, Request, RequestId,
-    Response, Service, ServiceError, Start, StateMachine, StreamId, Ticket,
+    Response, SecretsEvent, Service, ServiceError, Start, StateMachine, StreamId, Ticket,
 };
 use telemetry::Page;
 
@@ -202,13 +203,7 @@ impl MeshService {
             self.synchronized_version = self.mesh().version();
             self.synchronized_at = self.director.probe.get().now();
         }
-        let services = self.mesh().registry().services();
-        let mut ports: Vec<u16> = services.filter_map(|(_, service)| service.policy.port).collect();
-        if ports != self.ports {
-            self.ports.clone_from(&ports);
-            ports.retain(|port| !DEFINITION.ports.contains(port));
-            self.effects.push_back(Effect::Network(NetworkEffect::Listen(ports)));
-        }
+        self.follow_ports();
         let largest =
             self.mesh().registry().services().map(|(_, it)| it.policy.head_max_bytes).max();
         self.proxy.set_head_max_bytes(largest.unwrap_or(0) as usize);
@@ -359,6 +354,7 @@ impl Service for MeshService {
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::RoundTrip(round_trip) => self.mesh_mut().set_round_trip(round_trip),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
+            Event::Secrets(SecretsEvent::State(state)) => self.follow_front_door(&state.additions),
             Event::Network(event) => self.handle_network(event, now),
             _ => {}
         }

@@ -48,7 +48,7 @@ impl Network for Tcp<'_> {
             host: termination.host.clone(),
             protocols: if termination.is_http { &["h2", "http/1.1"] } else { &[] },
             regions: self.callees.regions.clone(),
-            is_public: false,
+            is_public: termination.is_public,
         };
         self.streams.accept_encrypted(StreamId::from_number(id.0), client_hello);
     }

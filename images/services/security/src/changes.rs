@@ -9,12 +9,13 @@ use base::{Host, Instant, NodeId};
 use bytes::Bytes;
 use crypto::{Digest, LinkKey, SealingKey};
 use security::{
-    Action, Origin, OutsideAuthority, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret,
+    AcmeChange, Action, Origin, OutsideAuthority, OwnCertificate, Refused, SECRET_MAX_BYTES, Secret,
 };
 use service::{ErrorCode, Response, ServiceError, invalid};
 use shell::{Record, Value};
 use tls::{Certificate, Invalid, Key};
 
+use crate::front_door::{parse_door, parse_host};
 use crate::operation::{ONLY_NEW, Request, Update};
 use crate::{Keys, NO_KEY, Security, numbers};
 
@@ -27,6 +28,10 @@ const IN_CLEAR: &str =
 const STILL_NEEDED: ServiceError = ServiceError::new(
     ErrorCode::Conflict,
     "the authority, a secret or a certificate still needs a master key that the new key lacks",
+);
+const NO_DIRECTORY: ServiceError = ServiceError::new(
+    ErrorCode::Conflict,
+    "no authority is set; name its directory with 'coterie acme set' first",
 );
 const OLD_TOKEN: ServiceError = ServiceError::new(
     ErrorCode::Conflict,
@@ -110,6 +115,18 @@ impl Security {
                 Action::PutServerAuthority(OutsideAuthority { name, certificates })
             }
             Update::DeleteServerAuthority => Action::DeleteServerAuthority(name),
+            Update::OpenFrontDoor => Action::SetFrontDoor(Some(key.and(parse_door(body))?)),
+            Update::CloseFrontDoor => Action::SetFrontDoor(None),
+            Update::PutAcmeAccount => {
+                Action::Acme(AcmeChange::SetAccount(Some(self.parse_account(body)?)))
+            }
+            Update::DeleteAcmeAccount => Action::Acme(AcmeChange::SetAccount(None)),
+            Update::PutAcmeHost if self.state.additions.acme.account.is_none() => {
+                return Err(NO_DIRECTORY);
+            }
+            Update::PutAcmeHost => Action::Acme(AcmeChange::AddHost(parse_host(&name)?)),
+            Update::RenewAcmeHost => Action::Acme(AcmeChange::Renew(parse_host(&name)?)),
+            Update::DeleteAcmeHost => Action::Acme(AcmeChange::DeleteHost(parse_host(&name)?)),
             Update::RotateToken => {
                 Action::RotateToken { new: hash_in(body)?, configured: self.token }
             }
@@ -192,7 +209,7 @@ fn check_certificate(certificate: &OwnCertificate, unix_seconds: u64) -> Result<
     }
 }
 
-fn check_dates(all: &[Certificate], unix_seconds: u64) -> Result<(), &'static str> {
+pub(crate) fn check_dates(all: &[Certificate], unix_seconds: u64) -> Result<(), &'static str> {
     let is_valid = |it: &Certificate| {
         it.validity().is_some_and(|validity| is_current(&validity, unix_seconds))
     };
@@ -250,7 +267,9 @@ pub(crate) fn response(Applied { update, count }: Applied, unconfirmed: &[NodeId
         (Update::DeleteUser, 0) => Response::error(ErrorCode::Absent, "no such user"),
         (Update::DeleteSecret, 0) => Response::error(ErrorCode::Absent, "no such secret"),
         (Update::DeleteCertificate, 0) => Response::error(ErrorCode::Absent, "no such certificate"),
-        (Update::DeleteHostName, 0) => Response::error(ErrorCode::Absent, "no such host name"),
+        (Update::DeleteHostName | Update::RenewAcmeHost | Update::DeleteAcmeHost, 0) => {
+            Response::error(ErrorCode::Absent, "no such host name")
+        }
         (Update::DeleteClientAuthority | Update::DeleteServerAuthority, 0) => {
             Response::error(ErrorCode::Absent, "no such authority")
         }

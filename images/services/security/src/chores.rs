@@ -78,6 +78,10 @@ impl Chores {
         self.wake();
     }
 
+    pub(crate) fn is_leader(&self) -> bool {
+        self.is_leader
+    }
+
     /// The version that all members support.
     pub(crate) fn version(&self) -> u32 {
         self.membership.version

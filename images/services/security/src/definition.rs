@@ -34,7 +34,7 @@ const fn item(method: &'static str, path: &'static str, operation: &'static Oper
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
-    capabilities: &[Capability::Audit, Capability::Secrets],
+    capabilities: &[Capability::Audit, Capability::Network, Capability::Secrets],
     machine: Some(SECURITY_MACHINE),
     redis: &[RedisCommand {
         spec: Spec::of_service("acl", -2, ACL, "server", "Manage users"),
@@ -76,6 +76,24 @@ pub const DEFINITION: Definition = Definition {
             "",
             &Operation::Inspect(Query::Refusals),
             "requests that this node has refused",
+        ),
+        ShellCommand::report(
+            "security door",
+            "",
+            &Operation::Inspect(Query::FrontDoor),
+            "the ports of the front door",
+        ),
+        ShellCommand::new(
+            "security close",
+            "",
+            &Operation::Update(Update::CloseFrontDoor),
+            "close the front door",
+        ),
+        ShellCommand::report(
+            "security acme",
+            "",
+            &Operation::Inspect(Query::Acme),
+            "certificates from ACME, and why orders fail",
         ),
         ShellCommand::report(
             "user list",
@@ -160,6 +178,15 @@ pub const DEFINITION: Definition = Definition {
             "/v1/server-authorities/NAME",
             &Operation::Update(Update::DeleteServerAuthority),
         ),
+        item("GET", "/v1/front-door", &Operation::Query(Query::FrontDoor)),
+        item("PUT", "/v1/front-door", &Operation::Update(Update::OpenFrontDoor)),
+        item("DELETE", "/v1/front-door", &Operation::Update(Update::CloseFrontDoor)),
+        item("GET", "/v1/acme", &Operation::Query(Query::Acme)),
+        item("PUT", "/v1/acme", &Operation::Update(Update::PutAcmeAccount)),
+        item("DELETE", "/v1/acme", &Operation::Update(Update::DeleteAcmeAccount)),
+        item("PUT", "/v1/acme/hosts/NAME", &Operation::Update(Update::PutAcmeHost)),
+        item("POST", "/v1/acme/hosts/NAME", &Operation::Update(Update::RenewAcmeHost)),
+        item("DELETE", "/v1/acme/hosts/NAME", &Operation::Update(Update::DeleteAcmeHost)),
     ],
     ..Definition::new("security", Area::Security, ServiceId::new(13), |start| {
         Ok(Some(Box::new(Security::new(&start))))

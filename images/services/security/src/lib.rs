@@ -1,4 +1,5 @@
-//! Users, certificates, secrets and the audit trail: their commands and routes. The node owns their state.
+//! Users, certificates, secrets, the front door and the audit trail: their commands and routes. The node owns
+//! their state.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -8,7 +9,10 @@ mod changes;
 mod chores;
 mod confirming;
 mod definition;
+mod fetch;
+mod front_door;
 mod operation;
+mod ordering;
 mod redis;
 mod refusals;
 mod views;
@@ -79,6 +83,7 @@ struct Security {
     pending: LiteMap<RequestId, Pending>,
     confirmations: Confirmations,
     chores: Chores,
+    orders: ordering::Orders,
     refusals: Refusals,
     effects: VecDeque<Effect>,
 }
@@ -102,6 +107,7 @@ impl Security {
             pending: LiteMap::new(),
             confirmations: Confirmations::default(),
             chores: Chores::new(start.id, start.starts_locked),
+            orders: ordering::Orders::default(),
             refusals: Refusals::default(),
             effects: VecDeque::new(),
         }
@@ -203,6 +209,7 @@ impl Security {
         if let Some(Keys { issuer, .. }) = &mut self.keys {
             issuer.set_state(state);
         }
+        self.orders.wake();
         self.chores.wake();
     }
 }
@@ -216,6 +223,8 @@ impl Service for Security {
     fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
         if ticket == chores::TICKET {
             return self.effects.extend(self.chores.handle_outcome(outcome, now));
+        } else if ticket == ordering::TICKET {
+            return self.handle_order_outcome(outcome, now);
         }
         let result = self.resume(RequestId(ticket.0), outcome, now);
         self.conclude(RequestId(ticket.0), result);
@@ -228,7 +237,11 @@ impl Service for Security {
             Event::Peers(peers) => self.confirmations.set_peers(peers.iter().copied().collect()),
             Event::RoundTrip(round_trip) => self.confirmations.round_trip = round_trip,
             Event::Membership(membership) => self.chores.handle_membership(membership),
-            Event::Leader(leader) => self.chores.handle_leader(leader),
+            Event::Leader(leader) => {
+                self.chores.handle_leader(leader);
+                self.orders.wake();
+            }
+            Event::Network(event) => self.handle_network(event, now),
             Event::Date(nanos) => self.origin_unix_ms = nanos / 1_000_000,
             Event::Entropy(bits) => {
                 self.random.reseed(&bits.to_le_bytes());
@@ -244,10 +257,17 @@ impl Service for Security {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        Instant::earliest([self.confirmations.poll_timeout(), self.chores.poll_timeout()])
+        Instant::earliest([
+            self.confirmations.poll_timeout(),
+            self.chores.poll_timeout(),
+            self.orders.due,
+        ])
     }
 
     fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        if self.orders.due.is_some_and(|due| due <= now) && self.effects.is_empty() {
+            self.work_on_orders(now);
+        }
         self.effects
             .pop_front()
             .or_else(|| self.confirmations.poll_effect(self.state.revision(), now))
@@ -277,6 +297,11 @@ impl Service for Security {
         if let Some(at_ms) = self.state.backed_up_at_ms {
             let age = self.unix_seconds(now).saturating_sub(at_ms / 1_000);
             page.gauge("coterie_backup_age_seconds", "Time since the latest backup.", age);
+        }
+        if let hosts @ [_, ..] = &self.state.additions.acme.hosts[..] {
+            let help = "Orders of a certificate that have failed in a row.";
+            page.metric("coterie_acme_failures", "gauge", help)
+                .by("host", hosts.iter().map(|it| (&it.name, it.failures)));
         }
         if let Some(expires) = certificates.iter().map(|it| it.expires()).min() {
             let help = "Time until the first of the owner's certificates expires.";

@@ -43,6 +43,14 @@ pub(crate) enum Update {
     DeleteClientAuthority,
     PutServerAuthority,
     DeleteServerAuthority,
+    OpenFrontDoor,
+    CloseFrontDoor,
+    PutAcmeAccount,
+    DeleteAcmeAccount,
+    PutAcmeHost,
+    /// Order the certificate of a host name now.
+    RenewAcmeHost,
+    DeleteAcmeHost,
     /// Add a token.
     RotateToken,
     /// Stop accepting the previous token.
@@ -68,6 +76,8 @@ pub(crate) enum Query {
     HostNames,
     ClientAuthorities,
     ServerAuthorities,
+    FrontDoor,
+    Acme,
     Audit,
     Refusals,
 }

@@ -17,7 +17,7 @@ use crate::operation::{Query, Request};
 use crate::refusals::{permission_of, reason_of};
 use crate::{NO_KEY, Security};
 
-const SECONDS_PER_DAY: u64 = 86_400;
+pub(crate) const SECONDS_PER_DAY: u64 = 86_400;
 
 impl Security {
     pub(crate) fn query(
@@ -30,6 +30,8 @@ impl Security {
         let first = request.arguments.first().cloned().unwrap_or_default();
         let listing = match query {
             Query::Status => return Ok(self.status().into()),
+            Query::FrontDoor => return Ok(self.show_door().into()),
+            Query::Acme => return Ok(self.show_acme(now).into()),
             Query::Authority => {
                 let pem: String =
                     self.issuer()?.anchors().iter().map(tls::Certificate::to_pem).collect();

@@ -1,6 +1,8 @@
 //! The commands that keep strangers out of a cluster. They always talk to it with TLS.
 
+mod acme;
 mod authority;
+mod front_door;
 mod host_names;
 mod identity;
 mod lock;
@@ -49,6 +51,16 @@ pub(crate) enum Command {
     ///
     /// The files, or standard input, have the certificate, its issuers, and its P-256 or P-384 key in PEM.
     Certificate(stores::Request),
+    /// Show, open or close the front door, at which visitors reach the route tables with 'public = true'
+    ///
+    /// It serves HTTPS on port 443 of every node, and redirects from port 80. Management has port 80 too, so
+    /// the cluster must be locked, or the front door needs another --http-port.
+    FrontDoor(front_door::Request),
+    /// List, order or renew certificates for the front door, from an authority with ACME
+    ///
+    /// 'set' names the authority, and 'add' a host name, whose port 80 must lead to the front door. The cluster
+    /// renews each certificate when a third of its time is left.
+    Acme(acme::Request),
     /// List, set or remove further host names and addresses in the nodes' built-in certificates
     ///
     /// Clients need them to reach the nodes through a load balancer, or by a name of your own.
@@ -95,6 +107,8 @@ impl Command {
             Self::User(request) => request.run(target),
             Self::Secret(request) => request.run(target, stores::SECRETS),
             Self::Certificate(request) => request.run(target, stores::CERTIFICATES),
+            Self::FrontDoor(request) => request.run(target),
+            Self::Acme(request) => request.run(target),
             Self::HostName(request) => request.run(target),
             Self::ClientCa(request) => request.run(target, stores::CLIENT_AUTHORITIES),
             Self::ServerCa(request) => request.run(target, stores::SERVER_AUTHORITIES),

@@ -8,7 +8,7 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("aes-gcm", "tls"),
-    ("base64ct", "tls backup bootdisk etcd protobuf ledger-service export oci coterie vm"),
+    ("base64ct", "tls acme backup bootdisk etcd protobuf ledger-service export oci coterie vm"),
     ("bitflags", "smoltcp-patched"),
     ("byteorder", "smoltcp-patched"),
     ("cfg-if", "smoltcp-patched"),

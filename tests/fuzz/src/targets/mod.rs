@@ -1,5 +1,6 @@
 //! The targets, by the layer of what they run.
 
+mod acme;
 mod acpi;
 mod admission;
 mod backup;
@@ -254,6 +255,12 @@ pub(crate) const ALL: &[Target] = &[
         "queries and responses: answers are bounded, and never answered",
         10_000,
         dns::run,
+    ),
+    target(
+        "acme",
+        "responses of an authority: an order ends, and its requests are valid",
+        1_000,
+        acme::run,
     ),
     target("blobs", "images with forged entries and messages: no space is lost", 1_000, blobs::run),
     target("tunnel", "forged segments and states: an end stays bounded", 5_000, tunnel::run),

@@ -86,6 +86,17 @@ pub(super) fn changes(bytes: &[u8]) {
         ) {
             (0, _) => Action::DeleteUsers(vec![name]),
             (1, _) => Action::Lock(length % 2 == 0),
+            (2, Err(_)) => Action::SetFrontDoor((length > 0).then_some(security::FrontDoor::USUAL)),
+            (3, Err(_)) => Action::Acme(security::AcmeChange::AddHost(name)),
+            (4, Err(_)) => {
+                let (order, retry_after) = (length as u32, u64::MAX >> input.below(64));
+                Action::Acme(security::AcmeChange::Failed {
+                    host: name,
+                    order,
+                    error: start.into(),
+                    retry_after,
+                })
+            }
             (_, Ok(rule)) => {
                 assert_eq!(Rule::parse(rule.to_string().as_bytes(), &|_| true).as_ref(), Ok(&rule));
                 Action::SetUser { name, rules: vec![rule] }
@@ -98,6 +109,10 @@ pub(super) fn changes(bytes: &[u8]) {
         if Change::from_bytes(&change).is_ok_and(|change| state.apply(&change, 1).is_err()) {
             assert_eq!(state, before);
         }
+        assert!(
+            state.policy.is_locked()
+                || state.additions.front_door.is_none_or(|it| !it.shares_port())
+        );
     }
     assert_eq!(State::restore(&state.save()).as_ref(), Ok(&state));
     let _ = State::restore(&input.flip_bits(state.save()));

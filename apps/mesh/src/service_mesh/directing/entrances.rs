@@ -40,7 +40,7 @@ impl ServiceMesh {
     ) -> (Request, Routing<Request>) {
         let host = match &client.entrance {
             Entrance::Program(program) => self.find_called(&program.host),
-            Entrance::FrontDoor | Entrance::Mesh => Err(Failure::NoRoute.into()),
+            Entrance::FrontDoor | Entrance::Mesh => self.admit_visitor(head),
         };
         match host {
             Ok(host) => {

@@ -17,6 +17,7 @@ use service::RequestId;
 use super::HttpServer;
 use super::grpc::{self, Channel};
 use crate::clients::protocol::Context;
+use crate::clients::visitors::{self, Addressee};
 use crate::clients::{ConnectionKey, discard_input};
 use crate::web::{self, Gate};
 
@@ -336,7 +337,17 @@ impl HttpClient {
 
     /// Takes bytes from the receive buffer, at most up to the end of a request.
     fn receive(&mut self, server: &mut HttpServer, context: &mut Context<'_>) {
-        let Context { socket, ref mut stack, ref mut kv, now, .. } = *context;
+        let Context { socket, ref mut stack, ref mut kv, gate, now, .. } = *context;
+        let is_shared = gate.is_port_shared && stack.session(socket.id).is_none();
+        if is_shared
+            && matches!(&self.phase, Phase::Receiving(parser) if parser.bytes() == 0 && !parser.has_head())
+        {
+            match visitors::peek(stack, socket.id, gate) {
+                Addressee::Management => {}
+                Addressee::FrontDoor => return server.visitors.push(socket),
+                Addressee::Unknown => return stack.dismiss_news(socket.id),
+            }
+        }
         while let Phase::Receiving(parser) = &mut self.phase
             && stack.readable(socket.id) > 0
             && kv.may_buffer(self.account, parser.bytes())
@@ -358,6 +369,8 @@ impl HttpClient {
                 Ok((0, _)) => break,
                 Ok((_, None)) => parser.bytes(),
                 Ok((taken, Some(mut request))) => {
+                    // A load balancer might send the requests of visitors on the same connection.
+                    request.keep_alive &= !is_shared;
                     if let Some(part) = &mut request.part {
                         part.connection = self.account.0;
                         self.suspended = (!part.is_last).then(|| Box::new(core::mem::take(parser)));

@@ -54,6 +54,8 @@ pub(super) struct HttpServer {
     pub(super) watchers: Watchers<ConnectionKey>,
     /// The clients and gRPC calls that have a complete request, the oldest first.
     queue: VecDeque<ConnectionKey>,
+    /// The connections that have turned out to be for the front door, until the end of this turn.
+    pub(super) visitors: Vec<ConnectionKey>,
     /// Watched requests whose client is gone.
     abandoned: Vec<RequestId>,
     /// Invariant: the sum of [`HttpClient::output_bytes`] over all clients.
@@ -104,6 +106,7 @@ impl Protocol for HttpServer {
         HttpServer {
             watchers: Watchers::new(memory.services / 2),
             queue: VecDeque::new(),
+            visitors: Vec::new(),
             abandoned: Vec::new(),
             output_bytes: 0,
             bytes_max: memory.services,

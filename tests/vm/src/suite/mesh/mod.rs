@@ -2,7 +2,9 @@
 
 pub mod applications;
 pub mod failures;
+pub mod front_door;
 pub mod identity;
+pub mod outside;
 pub mod regions;
 mod registry;
 mod servers;
