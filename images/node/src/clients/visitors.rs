@@ -68,11 +68,12 @@ impl Clients {
     /// Hands the connections of visitors to the mesh. They get no place in the reserve of management.
     #[inline(never)]
     pub(super) fn hand_over_visitors(&mut self, kv: &mut KvService, now: Instant) {
+        let service = &mesh_service::DEFINITION;
         for socket in core::mem::take(&mut self.protocols.http.visitors) {
             self.forget(socket, kv, now);
             let address = self.stack(socket.nic).and_then(|it| it.remote(socket.id));
-            match self.listener(mesh::MESH_PORT).zip(address) {
-                Some((service, address)) if self.admit(socket, service.name, address.ip()) => {
+            match address {
+                Some(address) if self.admit(socket, service.name, address.ip()) => {
                     self.stream_news.extend(
                         [StreamNews::Accepted, StreamNews::Ready]
                             .map(|news| (socket, service, news)),
