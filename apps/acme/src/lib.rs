@@ -1,7 +1,7 @@
 //! A client for ACME (RFC 8555), without I/O: orders the certificate of one host name.
 //!
-//! The challenge is `http-01`. Its answer is the token and the [`thumbprint`] of the account's key, so a server
-//! can give it without knowing of the order.
+//! The challenge is `http-01`. Its answer is the token and the [`thumbprint`] of the account's key, so a
+//! server can give it without knowing of the order.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 

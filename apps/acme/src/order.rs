@@ -59,7 +59,8 @@ impl From<&str> for Failure {
     }
 }
 
-/// An order of a certificate. The caller sends [`Order::request`] and passes on the response, again and again.
+/// An order of a certificate. The caller sends [`Order::request`] and passes on the response, again and
+/// again.
 #[derive(Debug)]
 pub struct Order {
     account_key: Key,
@@ -80,8 +81,8 @@ pub struct Order {
 }
 
 impl Order {
-    /// Orders a certificate for `host` and `key`. The account is created if the authority does not know its key,
-    /// which must be of P-256. That agrees to the authority's terms of service. `email` may be empty.
+    /// Orders a certificate for `host` and `key`. The account is created if the authority does not know its
+    /// key, which must be of P-256. That agrees to the authority's terms of service. `email` may be empty.
     pub fn new(directory: Url, account_key: Key, email: &str, host: &str, key: Key) -> Order {
         Order {
             account_key,

@@ -33,7 +33,14 @@ fn authorization(status: &str) -> Response {
 fn script() -> Vec<(&'static str, Response, u64)> {
     let directory =
         json!({ "newNonce": url("nonce"), "newAccount": url("account"), "newOrder": url("new") });
-    let order = |status| json!({ "status": status, "authorizations": [url("authorization")], "finalize": url("finalize"), "certificate": url("chain") });
+    let order = |status| {
+        json!({
+            "status": status,
+            "authorizations": [url("authorization")],
+            "finalize": url("finalize"),
+            "certificate": url("chain"),
+        })
+    };
     let bad_nonce = json!({ "type": "urn:ietf:params:acme:error:badNonce" });
     vec![
         ("directory", response(200, "", directory), 0),

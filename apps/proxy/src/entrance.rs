@@ -7,14 +7,15 @@ use alloc::vec::Vec;
 use crate::{Failure, LocalResponse, StreamId};
 
 /// The field of a `CONNECT` in which a [part of the node](crate::Origin::Local) says what a program wants:
-/// `http`, `outside` or `outside-tls`. It means nothing on other connections, and is removed from all requests.
+/// `http`, `outside` or `outside-tls`. It means nothing on other connections, and is removed from all
+/// requests.
 pub const CALL_FIELD: &str = "coterie-call";
 
 /// The field that says why a `CONNECT` with [`CALL_FIELD`] is refused, and what to do.
 pub const ERROR_FIELD: &str = "coterie-error";
 
-/// The text of a refusal is cut after so many bytes, so that its head fits the smallest buffer of a connection
-/// within the node, which has 512 bytes.
+/// The text of a refusal is cut after so many bytes, so that its head fits the smallest buffer of a
+/// connection within the node, which has 512 bytes.
 const ERROR_MAX_BYTES: usize = 320;
 
 /// How a client has come in. That is settled for the whole connection, whatever the client sends.

@@ -16,8 +16,8 @@ use crate::{OwnCertificate, Refused, Secret, State};
 pub const ACME_HOSTS_MAX: usize = 16;
 /// The reason for a failure is cut after so many bytes.
 const ERROR_MAX_BYTES: usize = 320;
-/// The wait after the first failure, in seconds. It is four times as long after each further one, which allows
-/// five tries in the first hour. Let's Encrypt allows no more.
+/// The wait after the first failure, in seconds. It is four times as long after each further one, which
+/// allows five tries in the first hour. Let's Encrypt allows no more.
 const BACKOFF_FIRST: u64 = 15;
 const BACKOFF_MAX: u64 = 6 * 3_600;
 /// An authority can ask for a wait of up to this many seconds.
@@ -185,7 +185,8 @@ impl State {
         if host.failures == 0 && self.certificate_of(host).is_none() { 0 } else { host.due }
     }
 
-    /// Carries out a change at this date in seconds since 1970. Returns whether it belongs in the audit trail.
+    /// Carries out a change at this date in seconds since 1970. Returns whether it belongs in the audit
+    /// trail.
     pub(crate) fn change_acme(&mut self, change: &AcmeChange, date: u64) -> Result<bool, Refused> {
         let acme = &mut self.additions.acme;
         Ok(match change {

@@ -25,7 +25,8 @@ pub struct Additions {
     pub host_names: Vec<String>,
     /// The authorities whose client certificates name users. Invariant: sorted by name.
     pub client_authorities: Vec<Arc<OutsideAuthority>>,
-    /// The authorities that nodes trust for outside servers, beside the public ones. Invariant: sorted by name.
+    /// The authorities that nodes trust for outside servers, beside the public ones. Invariant: sorted by
+    /// name.
     pub server_authorities: Vec<Arc<OutsideAuthority>>,
     /// `None` while it is closed. Invariant: it shares the port of management only if the cluster is locked.
     pub front_door: Option<FrontDoor>,

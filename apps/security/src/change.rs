@@ -186,8 +186,8 @@ impl State {
         Ok(count)
     }
 
-    /// Checks the invariants of the additions. They share the room of the certificates, so that snapshots need
-    /// no more than before.
+    /// Checks the invariants of the additions. They share the room of the certificates, so that snapshots
+    /// need no more than before.
     fn check_additions(&self) -> Result<(), Refused> {
         if self.additions.front_door.is_some_and(|it| it.shares_port()) && !self.policy.is_locked()
         {

@@ -104,8 +104,8 @@ pub trait Streams {
         protocols: &'static [&'static str],
     ) -> Option<StreamId>;
 
-    /// Opens a connection for somebody who must not reach the nodes of the cluster. `host` is the name that has
-    /// led to the address. With `is_encrypted`, the server must prove that it has the name. See also
+    /// Opens a connection for somebody who must not reach the nodes of the cluster. `host` is the name that
+    /// has led to the address. With `is_encrypted`, the server must prove that it has the name. See also
     /// [`Streams::connect_encrypted`].
     ///
     /// # Errors

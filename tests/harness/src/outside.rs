@@ -106,8 +106,8 @@ impl Authority {
         Ok([chain, key])
     }
 
-    /// Starts an HTTPS server for a host name on a port, which the cluster has to allow. It answers a `GET` with
-    /// `SERVER-NAME TLS-VERSION HOST PATH`, such as `api.test TLSv1.3 api.test:7151 /rates`.
+    /// Starts an HTTPS server for a host name on a port, which the cluster has to allow. It answers a `GET`
+    /// with `SERVER-NAME TLS-VERSION HOST PATH`, such as `api.test TLSv1.3 api.test:7151 /rates`.
     pub fn serve(&self, host: &str, port: u16, newest: Newest) -> Result<Program> {
         let version = match newest {
             Newest::Tls12 => "TLSv1_2",

@@ -44,7 +44,8 @@ pub fn has_identity(command: &[u8]) -> bool {
     command.starts_with(&[MARK, Extension::Identity as u8])
 }
 
-/// Whether an encoded command has settings for the world outside the cluster, which are the latest extensions.
+/// Whether an encoded command has settings for the world outside the cluster, which are the latest
+/// extensions.
 pub fn faces_outside(command: &[u8]) -> bool {
     command.starts_with(&[MARK, Extension::Outside as u8])
 }

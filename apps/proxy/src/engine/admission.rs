@@ -281,8 +281,8 @@ impl<D: Director> Engine<'_, D> {
     }
 }
 
-/// Removes what a client says about itself and must not pass on. Returns the caller that the request names, or
-/// that its connection has.
+/// Removes what a client says about itself and must not pass on. Returns the caller that the request names,
+/// or that its connection has.
 #[inline]
 fn take_claims(fields: &mut Fields, entrance: &Entrance) -> Option<base::Name> {
     let mut named = None;

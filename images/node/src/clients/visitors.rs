@@ -1,8 +1,8 @@
 //! Shares the HTTP port between management and the front door, in a locked cluster.
 //!
 //! Management needs TLS there, so only connections in clear can be those of visitors. The node looks at the
-//! `Host` of a request without taking any bytes, and hands the connection to the mesh unless the host is one of
-//! management's own.
+//! `Host` of a request without taking any bytes, and hands the connection to the mesh unless the host is one
+//! of management's own.
 
 use base::Instant;
 use kv::KvService;
@@ -12,9 +12,12 @@ use service::StreamNews;
 use super::{Client, Clients};
 use crate::web::Gate;
 
-/// Every receive buffer has room for so many bytes. A request without `Host` in them is that of a visitor with
-/// a long URL: what management serves in clear has short ones.
+/// Every receive buffer has room for so many bytes. A request without `Host` in them is that of a visitor
+/// with a long URL: what management serves in clear has short ones.
 const SEEN_MIN_BYTES: usize = 256;
+
+/// The service that listens on this port gets the visitors.
+const PROXY_PORT: u16 = 8_080;
 
 /// Whom a request is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,12 +71,11 @@ impl Clients {
     /// Hands the connections of visitors to the mesh. They get no place in the reserve of management.
     #[inline(never)]
     pub(super) fn hand_over_visitors(&mut self, kv: &mut KvService, now: Instant) {
-        let service = &mesh_service::DEFINITION;
         for socket in core::mem::take(&mut self.protocols.http.visitors) {
             self.forget(socket, kv, now);
             let address = self.stack(socket.nic).and_then(|it| it.remote(socket.id));
-            match address {
-                Some(address) if self.admit(socket, service.name, address.ip()) => {
+            match self.listener(PROXY_PORT).zip(address) {
+                Some((service, address)) if self.admit(socket, service.name, address.ip()) => {
                     self.stream_news.extend(
                         [StreamNews::Accepted, StreamNews::Ready]
                             .map(|news| (socket, service, news)),

@@ -1,4 +1,5 @@
-//! For tests: connects the clients of a TCP port to the proxy from within the node, as containers are connected.
+//! For tests: connects the clients of a TCP port to the proxy from within the node, as containers are
+//! connected.
 
 use core::net::SocketAddr;
 

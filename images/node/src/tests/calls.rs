@@ -45,7 +45,8 @@ fn assert_refused(answer: &str, status: u16, reason: &str) {
     assert!(parsed.status == status && parsed.field("coterie-error").contains(reason), "{answer}");
 }
 
-/// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no answer.
+/// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no
+/// answer.
 fn answer_queries(world: &mut World) -> Vec<String> {
     let mut asked = Vec::new();
     for _ in 0..100 {

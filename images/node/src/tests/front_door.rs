@@ -86,7 +86,8 @@ fn visitors_reach_public_tables_and_nothing_else() {
         (redirect.status, redirect.field("location")),
         (308, "https://shop.example.com:8443/a?b")
     );
-    let claims = "X-Forwarded-Proto: https\r\nX-Forwarded-For: 1.1.1.1\r\nX_Real_IP: 1.1.1.1\r\nForwarded: for=1.1.1.1\r\n";
+    let claims = "X-Forwarded-Proto: https\r\nX-Forwarded-For: 1.1.1.1\r\n\
+                  X_Real_IP: 1.1.1.1\r\nForwarded: for=1.1.1.1\r\n";
     let claiming = |host| format!("GET / HTTP/1.1\r\nHost: {host}\r\n{claims}\r\n");
     assert_eq!(statuses(&visit(world, 8_000, &claiming(SHOP))), ["308"]);
     let visitor = connect(world, 443, Some(SHOP));

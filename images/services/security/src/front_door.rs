@@ -11,6 +11,8 @@ use tls::Key;
 
 use crate::{NO_KEY, Security};
 
+const SECONDS_PER_DAY: u64 = 86_400;
+
 const EMAIL_MAX_BYTES: usize = 254;
 
 type Object = Map<String, serde_json::Value>;
@@ -123,7 +125,7 @@ impl Security {
             })
             .column("expires_unix_seconds", |it| expires(it))
             .column("days_left", |it| {
-                expires(it).map(|it| it.saturating_sub(date) / crate::views::SECONDS_PER_DAY)
+                expires(it).map(|it| it.saturating_sub(date) / SECONDS_PER_DAY)
             })
             .column("next_order_seconds", |it| {
                 account.map(|_| state.order_due(it).saturating_sub(date))

@@ -17,7 +17,7 @@ use crate::operation::{Query, Request};
 use crate::refusals::{permission_of, reason_of};
 use crate::{NO_KEY, Security};
 
-pub(crate) const SECONDS_PER_DAY: u64 = 86_400;
+const SECONDS_PER_DAY: u64 = 86_400;
 
 impl Security {
     pub(crate) fn query(

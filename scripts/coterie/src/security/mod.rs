@@ -58,8 +58,8 @@ pub(crate) enum Command {
     FrontDoor(front_door::Request),
     /// List, order or renew certificates for the front door, from an authority with ACME
     ///
-    /// 'set' names the authority, and 'add' a host name, whose port 80 must lead to the front door. The cluster
-    /// renews each certificate when a third of its time is left.
+    /// 'set' names the authority, and 'add' a host name, whose port 80 must lead to the front door. The
+    /// cluster renews each certificate when a third of its time is left.
     Acme(acme::Request),
     /// List, set or remove further host names and addresses in the nodes' built-in certificates
     ///

@@ -1,5 +1,5 @@
-//! `secret`, `certificate`, `client-ca` and `server-ca`: files that the cluster stores under a name, and never
-//! gives back.
+//! `secret`, `certificate`, `client-ca` and `server-ca`: files that the cluster stores under a name, and
+//! never gives back.
 
 use std::io::{IsTerminal, Read, stdin};
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! The host names that programs have lately called. They have a resolver of their own, so that they never delay
-//! the names of instances.
+//! The host names that programs have lately called. They have a resolver of their own, so that they never
+//! delay the names of instances.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -60,8 +60,8 @@ impl Names {
         }
     }
 
-    /// Forgets the names that are old, too many or without an address, unless calls wait for them. Returns when
-    /// to do that again.
+    /// Forgets the names that are old, too many or without an address, unless calls wait for them. Returns
+    /// when to do that again.
     pub(super) fn forget_unused(
         &mut self,
         is_needed: &dyn Fn(&str) -> bool,

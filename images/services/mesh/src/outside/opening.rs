@@ -92,8 +92,8 @@ impl Outside {
         match addresses.get(*tries).filter(|_| *tries < TRIES_MAX) {
             Some(address) => Ok(Some(*address)),
             None if addresses == [Address::HOST] => Err(Failure::ConnectFailed.saying(format!(
-                "the host refuses; start the server on its loopback interface, and run 'coterie allow {port}' \
-                 (ports that lead back to the cluster stay closed)"
+                "the host refuses; start the server on its loopback interface, and run 'coterie allow \
+                 {port}' (ports that lead back to the cluster stay closed)"
             ))),
             None => Err(Failure::ConnectFailed.saying(
                 "the server does not accept the connection; check the port, and that nodes can reach it",
