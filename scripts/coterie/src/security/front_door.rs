@@ -47,7 +47,7 @@ enum Action {
 fn parse_ports(text: &str) -> Result<[u16; 2], &'static str> {
     let ports = text
         .split_once(',')
-        .and_then(|(http, https)| Some([http.parse().ok()?, https.parse().ok()?]));
+        .and_then(|(http, https)| Some([http.parse::<u16>().ok()?, https.parse().ok()?]));
     ports
         .filter(|[http, https]| http != https && *http.min(https) > 0)
         .ok_or("expected two different ports, such as 8000,8443")
