@@ -45,7 +45,8 @@ fn assert_refused(answer: &str, status: u16, reason: &str) {
     assert!(parsed.status == status && parsed.field("coterie-error").contains(reason), "{answer}");
 }
 
-/// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no answer.
+/// Answers the queries of the next 100 ms, and returns their names. Names that begin with `slow` get no
+/// answer.
 fn answer_queries(world: &mut World) -> Vec<String> {
     let mut asked = Vec::new();
     for _ in 0..100 {
@@ -159,7 +160,9 @@ fn an_outside_call_is_resolved_and_relayed_until_both_sides_have_closed() {
 
 #[test]
 fn outside_calls_never_reach_the_cluster_and_failures_say_why() {
-    let world = &mut start("coterie.dns=10.77.0.2 coterie.urls=http://127.0.0.1:{8100+id}");
+    let world = &mut start(
+        "coterie.dns=10.77.0.2 coterie.outside=none coterie.urls=http://127.0.0.1:{8100+id}",
+    );
     world.administer("PUT /v1/host-names/balancer.test", "");
     let long = format!("{}invalid:1", "abcdefgh.".repeat(27));
     for (target, status, reason) in [

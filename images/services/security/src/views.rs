@@ -30,6 +30,8 @@ impl Security {
         let first = request.arguments.first().cloned().unwrap_or_default();
         let listing = match query {
             Query::Status => return Ok(self.status().into()),
+            Query::FrontDoor => return Ok(self.show_door().into()),
+            Query::Acme => return Ok(self.show_acme(now).into()),
             Query::Authority => {
                 let pem: String =
                     self.issuer()?.anchors().iter().map(tls::Certificate::to_pem).collect();
