@@ -38,7 +38,7 @@ def numbered_value(number: int) -> bytes | None:
 
 def write_contents(cluster: Cluster, files: Path) -> None:
     """Creates and stops a cluster with nodes 1, 3 and 4. Its backup and its answers go into a folder."""
-    options = ["--disk-size", 64, "--append", "coterie.snapshot=1000"]
+    options = ["--memory", 64, "--disk-size", 64, "--append", "coterie.snapshot=1000"]
     cluster.run("up", "--port-base", cluster.port_base, *options)
     for number in range(ENTRIES):
         cluster.json("/v1/ledger", "POST", b"entry %d" % number)

@@ -39,7 +39,7 @@ WITH_ARGUMENT = {"kv get": "kv get x", "ledger get": "ledger get 1", "ledger pro
 def collect(cluster: Cluster) -> Names:
     """All names of this checkout, by group. Starts the cluster."""
     names = of_scripts() | of_documents()
-    cluster.run("up", "--port-base", cluster.port_base)
+    cluster.run("up", "--port-base", cluster.port_base, "--memory", 64)
     names["POST /v1/ledger"] = fields(cluster.json("/v1/ledger", "POST", b"one"))
     cluster.json("/v1/mesh/services/orders/instances/a", "PUT", b'{"address": "host:3000"}')
     names["scripts/cluster status --json"] = fields(json.loads(cluster.run("status", "--json")))

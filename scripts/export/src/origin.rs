@@ -212,6 +212,9 @@ fn for_hosts(state: &StateDir, request: &Request) -> anyhow::Result<Options> {
 fn create(staging: &Folder, local: &Folder, request: &Request) -> anyhow::Result<Description> {
     let mut options = for_hosts(local.state_dir(), request)?;
     options.accel.get_or_insert(AccelOption::Kvm);
+    // Schedulers and storage on other hosts set aside all that a machine may use.
+    let memory_mib = *options.memory_mib.get_or_insert(creation::SMALL_MEMORY_MIB);
+    options.disk_mib.get_or_insert(creation::DISK_MIB_DEFAULT.max(memory_mib.saturating_mul(2)));
     if options.image.is_none() {
         options.image = Some(image::prepare(local.state_dir(), Variant::Standard)?);
     }

@@ -189,7 +189,7 @@ impl Plan {
         let id = node.id;
         let mut words = vec![self.path("host"), "run".into(), id.to_string()];
         words.extend(["qemu-system-x86_64", "-name", &node.name].map(String::from));
-        words.extend(machine::board(cluster, &cluster.image));
+        words.extend(machine::board(cluster, &cluster.image, machine::Ram::Private));
         // The script connects this descriptor to its output, so the tool keeps and limits the node's log.
         words.extend(["-add-fd", "fd=3,set=1"].map(String::from));
         words.extend(machine::serial_port(id, Path::new("/dev/fdset/1")));

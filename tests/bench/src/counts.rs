@@ -89,21 +89,24 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
 }
 
 /// A cluster whose machines count their instructions.
-struct Meter {
-    cluster: Testbed,
+pub(super) struct Meter {
+    pub(super) cluster: Testbed,
     monitors: Vec<Monitor>,
 }
 
 impl Meter {
-    /// Starts a new cluster, and waits until it has booted. Only the serial logs are read meanwhile, because
-    /// a request would add to the count.
+    /// Starts a new cluster of small machines, and waits until it has booted.
     fn boot(image: &Path, backend: u16) -> Result<Meter> {
         machines::remove_all()?;
-        let (image, accel) = (Some(image.into()), Some(AccelOption::Tcg));
-        let mut cluster =
-            machines::prepare(machines::NAME, &Options { image, accel, ..Options::default() })?;
-        cluster.local.description.counts_instructions = true;
+        let mut cluster = machines::prepare(machines::NAME, &emulated(image))?;
         cluster.allow_ports(&[backend])?;
+        Meter::start(cluster)
+    }
+
+    /// Starts a cluster, and waits until it has booted. Only the serial logs are read meanwhile, because a
+    /// request would add to the count.
+    pub(super) fn start(mut cluster: Testbed) -> Result<Meter> {
+        cluster.local.description.counts_instructions = true;
         let mut children = launch::start_all(&cluster.local)?;
         let knows_leader =
             |node| cluster.serial_log(node).is_ok_and(|log| log.contains("is the leader of term"));
@@ -119,7 +122,7 @@ impl Meter {
     }
 
     /// What all machines have executed since they were started.
-    fn read(&mut self) -> Result<f64> {
+    pub(super) fn read(&mut self) -> Result<f64> {
         let read =
             |it: &mut Monitor| harness::number(&it.execute("query-replay", json!({}))?, "icount");
         self.monitors.iter_mut().map(read).sum()
@@ -150,6 +153,11 @@ impl Meter {
         };
         Ok(percentile(&(0..groups).map(count).collect::<Result<Vec<_>>>()?, percent))
     }
+}
+
+/// The options of a cluster whose instructions can be counted.
+pub(super) fn emulated(image: &Path) -> Options {
+    Options { image: Some(image.into()), accel: Some(AccelOption::Tcg), ..Options::default() }
 }
 
 fn largest_heap(cluster: &Testbed) -> Result<f64> {

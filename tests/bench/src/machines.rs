@@ -82,8 +82,15 @@ fn remove(name: &str) -> Result<()> {
     folder.remove()
 }
 
-/// Creates a cluster with these options.
+/// Creates a cluster with these options. Its machines are small, unless the options say otherwise.
 pub(super) fn prepare(name: &str, options: &Options) -> Result<Testbed> {
+    let (memory_mib, disk_mib) = harness::small_machine(options);
+    let (memory_mib, disk_mib) = (Some(memory_mib), Some(disk_mib));
+    prepare_as_user(name, &Options { memory_mib, disk_mib, ..options.clone() })
+}
+
+/// Creates a cluster with these options, and the sizes that users get.
+pub(super) fn prepare_as_user(name: &str, options: &Options) -> Result<Testbed> {
     let folder = state::in_checkout(name)?;
     let _lock = folder.lock()?;
     let description = create(&folder, options)?;

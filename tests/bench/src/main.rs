@@ -13,6 +13,7 @@ mod containers;
 mod core;
 mod counts;
 mod crowd;
+mod defaults;
 mod etcd;
 mod figures;
 mod hosts;

@@ -28,7 +28,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-pub use cluster::Cluster;
+pub use cluster::{Cluster, small_machine};
 pub use program::Program;
 
 /// The timeout of a request: longer than a node needs to report that it cannot serve it.

@@ -290,6 +290,10 @@ pub enum Advice {
     NoOtherMember,
     /// How to get room for a ledger that is nearly full, as a clause.
     EnlargeLedger,
+    /// How to give each node this much memory in MiB, as a clause.
+    EnlargeMemory(u32),
+    /// How to give each node a disk of this size in MiB, as a clause.
+    EnlargeDisks(u32),
     /// How to get new replicas for a ledger whose members are fixed, as a clause.
     FreeLedgerMembers,
     /// The command line that gets the cluster another node.

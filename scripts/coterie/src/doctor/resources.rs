@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::description::{DISK_MIB_MIN, Description};
 use api::folder::Folder;
 use hostkit::script;
-use launcher::creation::{DISK_MIB_DEFAULT, NODES_DEFAULT};
+use launcher::creation::{NODES_DEFAULT, default_disk_mib, default_memory_mib};
 use launcher::host::process::{self, Role};
 use launcher::{disks, ports, state};
 use nix::errno::Errno;
@@ -81,7 +81,7 @@ pub(super) fn disk(folder: &Folder, known: Option<&Description>) -> Finding {
     };
     let Some(known) = known else {
         let nodes = u64::from(NODES_DEFAULT);
-        let size_mib = u64::from(DISK_MIB_DEFAULT);
+        let size_mib = u64::from(default_disk_mib(default_memory_mib(NODES_DEFAULT)));
         let finding = judge_space(directory, free_mib, nodes * size_mib);
         let words = format!("up --disk-size {}", free_mib / nodes);
         return match finding.status {

@@ -33,7 +33,7 @@ use super::{Request, Tool};
 pub(super) use founding::found;
 pub(super) use joining::join;
 
-/// A boot loader with UEFI needs more than the 64 MiB of a local node.
+/// A boot loader with UEFI needs more than 64 MiB.
 const MEMORY_MIB_DEFAULT: u32 = 256;
 /// The setting that keeps these files from founding the cluster a second time.
 const FOUNDING: &str = "coterie.founding";

@@ -91,6 +91,17 @@ impl Cluster for Local {
                     2 * u64::from(self.description.disk_mib)
                 ))
             ),
+            Advice::EnlargeMemory(mib) => format!(
+                "enlarge the nodes with '{}' and '{}', which keeps the data",
+                self.command("down"),
+                self.command(&format!("up --memory {mib}"))
+            ),
+            Advice::EnlargeDisks(mib) => {
+                format!(
+                    "enlarge the disks with '{}'",
+                    self.command(&format!("up --disk-size {mib}"))
+                )
+            }
             Advice::FreeLedgerMembers => format!(
                 "run '{}', then '{}'",
                 self.command("up --ledger-members dynamic"),

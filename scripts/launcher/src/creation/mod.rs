@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Context;
-use api::description::{Accel, Description, LedgerMembers, Machine, Net, Services};
+use api::description::{Accel, DISK_MIB_MAX, Description, LedgerMembers, Machine, Net, Services};
 use api::folder::Folder;
 use api::keys;
 use base::limits;
@@ -25,10 +25,26 @@ pub(crate) use options::{
 
 /// The number of nodes without `--nodes`.
 pub const NODES_DEFAULT: u16 = 3;
-/// The size of a disk without `--disk-size` and `--memory`.
+/// The least size that a disk gets without `--disk-size`.
 pub const DISK_MIB_DEFAULT: u32 = 256;
-/// The memory of a machine without `--memory`.
-const MEMORY_MIB_DEFAULT: u32 = 64;
+/// The memory of a machine without `--memory`: enough for a program in Go.
+const MEMORY_MIB_DEFAULT: u32 = 256;
+/// A cluster with more nodes gets smaller machines, so that one host still holds them when the store is full.
+const LARGE_NODES_MAX: u16 = 8;
+/// The memory of those smaller machines.
+pub const SMALL_MEMORY_MIB: u32 = 64;
+/// A disk of this multiple of the memory does not limit the store.
+const DISK_FACTOR: u32 = 4;
+
+/// The memory in MiB of each node of a new cluster, without `--memory`.
+pub fn default_memory_mib(nodes: u16) -> u32 {
+    if nodes <= LARGE_NODES_MAX { MEMORY_MIB_DEFAULT } else { SMALL_MEMORY_MIB }
+}
+
+/// The disk in MiB of each node of a new cluster, without `--disk-size`. The file is sparse.
+pub fn default_disk_mib(memory_mib: u32) -> u32 {
+    memory_mib.saturating_mul(DISK_FACTOR).clamp(DISK_MIB_DEFAULT, DISK_MIB_MAX)
+}
 
 /// Checks for QEMU, and builds or unpacks the image that a cluster boots, unless the user provides one.
 ///
@@ -159,9 +175,8 @@ fn describe(folder: &Folder, options: &Options) -> anyhow::Result<Description> {
     let invalid = anyhow::Error::msg::<String>;
     let nodes = check_nodes(options.nodes.unwrap_or(NODES_DEFAULT)).map_err(invalid)?;
     let memory_mib =
-        check_memory(options.memory_mib.unwrap_or(MEMORY_MIB_DEFAULT)).map_err(invalid)?;
-    // Larger nodes run larger images, and an update needs room for two.
-    let disk_mib = options.disk_mib.unwrap_or(DISK_MIB_DEFAULT.max(2 * memory_mib));
+        check_memory(options.memory_mib.unwrap_or(default_memory_mib(nodes))).map_err(invalid)?;
+    let disk_mib = options.disk_mib.unwrap_or(default_disk_mib(memory_mib));
     let disk_mib = check_disk(disk_mib).map_err(invalid)?;
     let ring_size =
         check_ring_size(options.ring_size.unwrap_or(limits::RING_SIZE)).map_err(invalid)?;
@@ -267,4 +282,16 @@ pub fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
 pub fn random_id() -> anyhow::Result<String> {
     let number = crypto::Random::new(keys::new_secret()?).number() as u64;
     Ok(format!("{:016x}", number.max(1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_sizes_follow_from_the_nodes_and_the_memory() {
+        assert_eq!([1, 8, 9, 64].map(default_memory_mib), [256, 256, 64, 64]);
+        let disks = [32, 64, 65, 256, 16_384, 16_385, 32_768].map(default_disk_mib);
+        assert_eq!(disks, [256, 256, 260, 1_024, 65_536, 65_536, 65_536]);
+    }
 }

@@ -46,11 +46,12 @@ pub struct Options {
     /// Accelerator: auto (default), kvm or tcg
     #[arg(long, value_name = "NAME")]
     pub accel: Option<AccelOption>,
-    /// Memory of each node, such as 128 or 1Gi (default 64)
+    /// Memory of each node, such as 128 or 1Gi (default: 256 for up to 8 local nodes, else 64)
     #[arg(long = "memory", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
     pub memory_mib: Option<u32>,
-    /// Disk of each node (default: twice its memory, at least 256); a later 'up' can at least double it
+    /// Disk of each node (default: 4 times its memory, or twice in an export, and at least 256); a later 'up'
+    /// can at least double it
     #[arg(long = "disk-size", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "disk-size", deserialize_with = "config::disk_mib")]
     pub disk_mib: Option<u32>,

@@ -53,7 +53,7 @@ pub fn command(
     let settings = etcd_ports::setting(cluster, node, &settings) + &settings;
     let settings = resolver::setting(cluster, &settings) + &settings;
     for words in [
-        board(description, &cluster.image()),
+        board(description, &cluster.image(), Ram::Shared),
         serial_port(node, layout::serial_log(node).as_seen_inside()),
         boot(description, node, &format!("coterie.wall_ms={launched_ms} {settings}")),
         cluster_nic(cluster, node, tap),
@@ -73,9 +73,18 @@ pub fn command(
 /// The device through which a node sets QEMU's exit status.
 pub const EXIT_DEVICE: &str = "isa-debug-exit,iobase=0xf4,iosize=0x04";
 
+/// How the host provides the memory of a machine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ram {
+    /// In a file without a name, which vhost-user needs. It takes only the small pages that were touched.
+    Shared,
+    /// In huge pages where the host has them. Even an idle node then takes most of its memory.
+    Private,
+}
+
 /// The options for the processor, the memory and the machine type. `image` is where this process finds the
 /// cluster's image.
-pub fn board(description: &Description, image: &Path) -> Vec<String> {
+pub fn board(description: &Description, image: &Path, ram: Ram) -> Vec<String> {
     let mut options = Vec::new();
     let mut add = |words: &[&str]| options.extend(words.iter().copied().map(String::from));
     add(&["-nodefaults", "-no-user-config", "-display", "none"]);
@@ -95,7 +104,7 @@ pub fn board(description: &Description, image: &Path) -> Vec<String> {
     }
     let memory = format!("{}M", description.memory_mib);
     add(&["-m", &memory]);
-    let shared = description.net.shares_memory();
+    let shared = ram == Ram::Shared;
     let machine = match description.machine {
         // A node uses none of these, but they take memory, and the firmware would set them up.
         Machine::Q35 => "q35,sata=off,smbus=off,smm=off,vmport=off",

@@ -45,6 +45,7 @@ use files::Opened;
 pub use in_place::{Consent, restore_in_place};
 pub use recovering::{Recover, recover};
 use restoring::Restored;
+pub use restoring::memory_for;
 
 /// The path that stands for standard input or output.
 const STREAM: &str = "-";

@@ -55,6 +55,7 @@ impl Plan {
             .context("the settings in the backup are invalid")?;
         ensure!(key.is_some() || !backup.state().is_confidential(), NOT_SIGNED);
         let may_grow = given.disk_mib.is_none();
+        let has_more_memory = given.memory_mib.is_some_and(|mib| mib > settings.memory_mib);
         let mut options = given.or(settings.to_options().map_err(anyhow::Error::msg)?);
         if backup.state().security().policy.is_locked() {
             options.is_secure = Some(true);
@@ -69,6 +70,9 @@ impl Plan {
             Shape { nodes, disk_sectors, has_ledger, has_images: true }
         };
         let mut disk_mib = options.disk_mib.unwrap_or(settings.disk_mib);
+        if may_grow && has_more_memory {
+            disk_mib = disk_mib.max(creation::default_disk_mib(memory_mib));
+        }
         if let Err(error) = backup.check_room(shape(disk_mib)) {
             let larger =
                 (1..).map_while(|doublings| creation::check_disk(disk_mib << doublings).ok());
@@ -96,7 +100,7 @@ fn room(mib: u32) -> u64 {
 }
 
 /// The least memory among these sizes in MiB that has room for the data, or else the end of the range.
-pub(super) fn memory_for(data_bytes: u64, mut sizes: std::ops::Range<u32>) -> u32 {
+pub fn memory_for(data_bytes: u64, mut sizes: std::ops::Range<u32>) -> u32 {
     let end = sizes.end;
     sizes.find(|mib| room(*mib) >= data_bytes).unwrap_or(end)
 }

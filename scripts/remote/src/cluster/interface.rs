@@ -57,6 +57,13 @@ impl Cluster for Remote {
                 "at least double the disks at the hypervisor, and run '{}'",
                 self.command("reboot")
             ),
+            Advice::EnlargeMemory(mib) => {
+                format!("give the machines {mib} MiB of memory at the hypervisor")
+            }
+            Advice::EnlargeDisks(mib) => format!(
+                "enlarge the disks to {mib} MiB at the hypervisor, and run '{}'",
+                self.command("reboot")
+            ),
             Advice::FreeLedgerMembers => {
                 "add a node where the cluster was created, with --ledger-members dynamic".into()
             }

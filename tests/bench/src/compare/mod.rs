@@ -18,7 +18,7 @@ use parts::Part;
 pub use parts::PARTS;
 
 /// The release that is compared with by default.
-const LAST_RELEASE: &str = "0.3.0";
+pub(super) const LAST_RELEASE: &str = "0.3.0";
 
 const SIDES: [&str; 2] = ["this image", "the other image"];
 

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, ensure};
 use api::description::Description;
 use api::transport::Credentials;
 use hostkit::image;
+use launcher::creation::Options;
 use launcher::ports::etcd_ports;
 use launcher::{secrets, state};
 use nix::unistd::Pid;
@@ -30,6 +31,13 @@ pub use mesh::MeshApi;
 /// The distances from the Redis port of each node to its other ports.
 const HTTP_OFFSET: u16 = 1_000;
 const MESH_OFFSET: u16 = 2_000;
+
+/// The memory and the disk in MiB that tests and benchmarks use, unless the options name others. Small
+/// machines reach their limits soon, and the figures of all releases stay comparable.
+pub fn small_machine(options: &Options) -> (u32, u32) {
+    let memory_mib = options.memory_mib.unwrap_or(64);
+    (memory_mib, options.disk_mib.unwrap_or(memory_mib.saturating_mul(2).max(256)))
+}
 
 /// A cluster, which need not run or exist yet. Dropping it stops nothing.
 #[derive(Clone)]
@@ -200,14 +208,40 @@ impl Cluster {
         Ok(serde_json::from_str(&self.shell(node, &format!("{line} --json"))?)?)
     }
 
-    /// Boots the cluster, and waits until it serves.
+    /// Boots the cluster, and waits until it serves. New nodes get the sizes of [`small_machine`].
     pub fn up(&self, options: &[&str]) -> Result<String> {
+        let sizes = self.small_sizes(options)?;
+        let sizes = sizes.iter().map(String::as_str);
+        self.up_as_user(&Vec::from_iter(options.iter().copied().chain(sizes)))
+    }
+
+    /// Boots the cluster with the sizes that users get, and waits until it serves.
+    pub fn up_as_user(&self, options: &[&str]) -> Result<String> {
         self.run(&[&["up", "--port-base", &self.port_base.to_string()], options].concat())
+    }
+
+    /// The options for those sizes of a new cluster that `options` leave open.
+    fn small_sizes(&self, options: &[&str]) -> Result<Vec<String>> {
+        if self.folder().join(state::DESCRIPTION).exists() {
+            return Ok(Vec::new());
+        }
+        let value = |name| options.windows(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+        let mib = |name| value(name).map(str::parse::<u32>).transpose();
+        let given = Options {
+            memory_mib: mib("--memory")?,
+            disk_mib: mib("--disk-size")?,
+            ..Options::default()
+        };
+        let (memory_mib, disk_mib) = small_machine(&given);
+        let memory = given.memory_mib.is_none().then(|| format!("--memory={memory_mib}"));
+        let disk = given.disk_mib.is_none().then(|| format!("--disk-size={disk_mib}"));
+        Ok(memory.into_iter().chain(disk).collect())
     }
 
     /// Starts to boot the cluster, in its own process group as a shell would.
     pub fn begin_up(&self) -> Result<Child> {
         let mut command = self.command(&["up", "--port-base", &self.port_base.to_string()]);
+        command.args(self.small_sizes(&[])?);
         command.process_group(0).spawn().context("scripts/cluster")
     }
 

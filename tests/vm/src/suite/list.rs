@@ -286,6 +286,7 @@ pub const AREAS: &[Area] = &[
     ]},
     Area { name: "launcher", summary: "the command line, and its packages", tests: &[
         default("tutorial", 120, tutorial::works).uses(&[TUTORIAL]),
+        full("default-size", 180, sizes::defaults),
         full("moved", 40, alone::moved),
         full("own-image", 60, scripts::own_image),
         full("add-interrupted", 120, members::add_interrupted),
