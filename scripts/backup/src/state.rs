@@ -141,7 +141,8 @@ impl State {
         let secrets = security.secrets.drain(..).map(|it| format!("the secret '{}'", it.name));
         let certificates =
             security.certificates.drain(..).map(|it| format!("the certificate '{}'", it.name));
-        let dropped = secrets.chain(certificates).collect();
+        let account = security.additions.acme.account.take().map(|_| "the ACME account".into());
+        let dropped = secrets.chain(certificates).chain(account).collect();
         security.additions.by_address.clear();
         security.authorities = security::Authorities::default();
         self.set_security(security);

@@ -224,6 +224,12 @@ def security(cluster, folder):
     cluster.ask("put", "/v1/certificates/own", pem)
     cluster.ask("put", "/v1/host-names/b.test")
     cluster.ask("put", "/v1/client-authorities/company", pem)
+    cluster.ask("put", "/v1/server-authorities/company", pem)
+    cluster.ask("put", "/v1/front-door", {"http_port": 8000})
+    # That is a port of the cluster itself, to which no order is sent.
+    cluster.ask("put", "/v1/acme", {"directory": "https://10.77.0.1/", "terms_agreed": True})
+    cluster.ask("put", "/v1/acme/hosts/c.test")
+    cluster.ask("post", "/v1/acme/hosts/c.test")
     cluster.ask("put", "/v1/security/key", (folder / "keys/node-1.link").read_bytes())
     digest = hashlib.sha256(NEW_TOKEN.encode()).hexdigest()
     cluster.ask("post", "/v1/backups/signature", digest)
@@ -239,6 +245,7 @@ def security(cluster, folder):
     cluster.get("/v1/users", status=403)
     cluster.ask("delete", "/v1/security/lock", tls=authority)
     certificates = ["/v1/certificates/own", "/v1/host-names/b.test", "/v1/client-authorities/company"]
+    certificates += ["/v1/server-authorities/company", "/v1/acme/hosts/c.test", "/v1/acme", "/v1/front-door"]
     return ["/v1/users/shop", "/v1/secrets/db", *certificates, "/v1/security/rotation"]
 
 

@@ -70,6 +70,7 @@ use migration::Migrations;
 use outbox::{Awaited, Outbox, Topic};
 pub use partition::find_partitions;
 use programs::Programs;
+pub use programs::bytes_to_borrow;
 use requests::{DryRuns, Inquiry, Pending};
 use runs::RunningReplicas;
 use snapshots::Snapshots;

@@ -48,6 +48,11 @@ impl Memory {
         }
     }
 
+    /// The most that replicas and their code can have, which is when the store is empty.
+    pub(super) fn replica_bytes_max(&self) -> u64 {
+        self.shared_bytes.saturating_sub(DATA_MIN_BYTES)
+    }
+
     pub(super) fn lent_bytes(&self) -> usize {
         self.lent.data_bytes + self.lent.reply_bytes
     }

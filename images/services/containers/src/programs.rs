@@ -172,7 +172,7 @@ impl Programs {
 }
 
 /// What the log must set aside for a program of this size; 0 if it is small.
-pub(super) fn bytes_to_borrow(heap_bytes: usize, budget_bytes: usize) -> u32 {
+pub fn bytes_to_borrow(heap_bytes: usize, budget_bytes: usize) -> u32 {
     let bytes = heap_bytes + heap_bytes / SCRATCH_PART;
     if bytes <= SMALL_MAX_BYTES.min(budget_bytes) {
         return 0;

@@ -163,6 +163,8 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("cpu_limits", service.runs.allows_pools)
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
+        .with("memory_max_bytes", service.memory.replica_bytes_max())
+        .with("disk_bytes", service.blobs.store.capacity_bytes())
         .with("disk_free_bytes", service.blobs.store.free_bytes())
         .with("borrowed_bytes", service.memory.lent_bytes())
         .with("program_bytes", service.programs.memory_bytes())

@@ -3,6 +3,7 @@
 mod adapter;
 pub(crate) mod application;
 mod catalog;
+mod fit;
 mod image;
 pub(crate) mod logs;
 mod migrate;

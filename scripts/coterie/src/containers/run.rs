@@ -19,7 +19,7 @@ use super::options::{Run, name_options};
 use super::rollout::{Restart, Rollout, State};
 use super::source::Source;
 use super::status::Status;
-use super::{REPLY_TIMEOUT, Replica, TOO_FEW_NODES, logs, needs, settings};
+use super::{REPLY_TIMEOUT, Replica, TOO_FEW_NODES, fit, logs, needs, settings};
 use crate::browser::{link, local_port};
 
 /// The container of a command.
@@ -94,9 +94,16 @@ pub(super) fn roll_back(
 }
 
 /// The dry run of a container whose image is not uploaded yet.
-fn forecast(image: &Image, nodes: &mut Nodes<'_>, name: &str, body: &str) -> anyhow::Result<Value> {
-    match image.suppose(nodes, name, body, Some(image.validate()?))? {
+fn forecast(
+    image: &Image,
+    nodes: &mut Nodes<'_>,
+    name: &str,
+    wanted: &Specification,
+) -> anyhow::Result<Value> {
+    let (body, translated_bytes) = (settings::shortest(wanted).to_string(), image.validate()?);
+    match image.suppose(nodes, name, &body, Some(translated_bytes))? {
         Answer::Refused(refusal) if refusal.starts_with(TOO_FEW_NODES) => {
+            fit::require(nodes, wanted, image, translated_bytes)?;
             eprintln!(
                 "note: no placement was tried, because nodes only report their resources once the \
                  cluster has an image"
@@ -149,6 +156,7 @@ impl<'a> Container<'a> {
             eprintln!("{warning}");
         }
         if let Some(image) = image.as_ref().filter(|_| !run.is_dry_run) {
+            fit::check(&mut self.nodes, &self.name, &wanted, image)?;
             image.upload(&mut self.nodes, &self.name)?;
         }
         let (status, old) = self.fetch()?.unzip();
@@ -156,7 +164,7 @@ impl<'a> Container<'a> {
         let path = format!("/v1/containers/{name}?dry_run={}", run.is_dry_run);
         let body = settings::shortest(&wanted).to_string();
         let mut answer = match image.filter(|_| run.is_dry_run) {
-            Some(image) => forecast(&image, &mut self.nodes, name, &body)?,
+            Some(image) => forecast(&image, &mut self.nodes, name, &wanted)?,
             None => document(self.nodes.ask(&path, Some(&body))?)?,
         };
         let report = show_change(name, old.as_ref(), &wanted, run.is_json)?;

@@ -41,7 +41,7 @@ class Cluster:
 
     def up(self, *options: object) -> int:
         """Returns the leader."""
-        self.run("up", "--port-base", self.base, *options)
+        self.run("up", "--port-base", self.base, "--memory", 64, *options)
         wait("the agreed settings", lambda: self.get(1, "/v1/raft/status")["last_applied"] >= 2)
         return int(json.loads(self.run("status", "--json"))["leader"])
 

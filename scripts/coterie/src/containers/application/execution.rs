@@ -16,7 +16,7 @@ use super::{Plan, mistake};
 use crate::containers::image::Image;
 use crate::containers::rollout::{self, DEADLINE_MAX, Proof, Rollout};
 use crate::containers::status::Status;
-use crate::containers::{REPLY_TIMEOUT, settings};
+use crate::containers::{REPLY_TIMEOUT, fit, settings};
 
 impl Plan<'_> {
     /// The largest first, since the nodes are most likely to refuse that.
@@ -33,8 +33,7 @@ impl Plan<'_> {
     /// Checks the programs, and lets a node try each container on its own.
     pub(crate) fn rehearse(&self, nodes: &mut Nodes<'_>, is_dry_run: bool) -> anyhow::Result<()> {
         let mut translated = BTreeMap::new();
-        // A node checks the first upload before anything has changed.
-        for (name, image) in self.uploads().into_iter().skip(usize::from(!is_dry_run)) {
+        for (name, image) in self.uploads() {
             let bytes = image.validate().map_err(|error| self.locate("images", name, &error))?;
             translated.insert(image.digest, bytes);
         }
@@ -45,8 +44,10 @@ impl Plan<'_> {
             {
                 trial.image = ImageReference::Pinned { name: Some(name.clone()), digest: *digest };
                 let body = settings::shortest(&trial).to_string();
-                let bytes = translated.get(digest);
-                image.suppose(nodes, name.as_str(), &body, bytes.copied()).and_then(document)
+                let bytes = translated[digest];
+                fit::require(nodes, &trial, image, bytes)
+                    .and_then(|()| image.suppose(nodes, name.as_str(), &body, Some(bytes)))
+                    .and_then(document)
             } else {
                 put(
                     nodes,

@@ -15,7 +15,7 @@ const PAGE: &str = "docs/use/languages.md";
 pub(super) const TOOLCHAINS: &str = "scripts/toolchains/run";
 pub(super) const OUTPUT: &str = "target/examples";
 
-/// A `wasi:http` and a `wasi:cli` component, and a pool of instances, on default nodes.
+/// A `wasi:http` and a `wasi:cli` component, and a pool of instances, on nodes of 64 MiB.
 pub fn rust(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Rust", ["cargo", "version"], &[])?;
     keeps_count(&cluster, "rust")?;
@@ -23,7 +23,7 @@ pub fn rust(world: &mut World) -> Result<()> {
     super::pools::check(&cluster, &format!("{OUTPUT}/wasm32-wasip2/release/faults.wasm"))
 }
 
-/// A `net/http` server on nodes of 128 MiB, and hello world on default nodes.
+/// A `net/http` server on nodes of 128 MiB, and hello world on nodes of 64 MiB.
 pub fn go(world: &mut World) -> Result<()> {
     let cluster = follow(world, "Go", ["go", "version"], &["--memory", "128"])?;
     keeps_count(&cluster, "go")?;
@@ -34,12 +34,12 @@ pub fn go(world: &mut World) -> Result<()> {
     wait_for_output(&cluster, &["logs", "hello"], "hello from Go")
 }
 
-/// A server, and a job with SIMD and exceptions, on default nodes.
+/// A server, and a job with SIMD and exceptions, on nodes of 64 MiB.
 pub fn c(world: &mut World) -> Result<()> {
     keeps_count(&follow(world, "C", ["zig", "version"], &[])?, "c")
 }
 
-/// A server that reserves far more memory than it writes, on default nodes.
+/// A server that reserves far more memory than it writes, on nodes of 64 MiB.
 pub fn zig(world: &mut World) -> Result<()> {
     keeps_count(&follow(world, "Zig", ["zig", "version"], &[])?, "zig")
 }
