@@ -40,8 +40,6 @@ pub enum Callee {
 pub enum OutsideError {
     /// The address leads to a node of this cluster.
     Cluster,
-    /// The node has no way to the address.
-    NoRoute,
     /// The node was started without its link key, and so has no TLS.
     NoKey,
     /// The node has no room for the connection at the moment.

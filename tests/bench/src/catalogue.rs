@@ -139,6 +139,7 @@ fn check_options(name: &str, args: &Arguments) -> Result<()> {
         (_, []) | ("package", [_]) => return Ok(()),
         ("compare", _) => &compare::PARTS.map(|part| part.name),
         ("conditions", _) => &conditions::parts(),
+        ("containers", _) => &containers::PARTS.map(|(name, _)| name),
         ("mesh", _) => &mesh::PARTS.map(|(name, _)| name),
         ("migrate", _) => &migrate::PARTS.map(|(name, _)| name),
         ("native", _) => &native::PARTS.map(|(name, _)| name),

@@ -38,6 +38,14 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for elections, on a busy host that also translates the machines' code.
 pub const ELECTION_WITHIN: Duration = Duration::from_secs(15);
 
+/// The nodes of a cluster of the default size.
+pub const NODES: [u16; 3] = [1, 2, 3];
+
+/// The other two of [`NODES`], in ascending order.
+pub fn other_nodes(node: u16) -> [u16; 2] {
+    [[2, 3], [1, 3], [1, 2]][usize::from(node) - 1]
+}
+
 /// A field of a JSON object, which must be a number.
 pub fn number(object: &Value, name: &str) -> Result<f64> {
     object[name].as_f64().with_context(|| format!("no number '{name}' in {object}"))

@@ -5,6 +5,7 @@
 //! hangs or is interrupted.
 #![forbid(unsafe_code)]
 
+pub mod needs;
 mod results;
 mod runner;
 mod selection;

@@ -94,6 +94,7 @@ pub const PLATFORMS: Resource = files(&["docs/operate/platforms.md"]);
 pub const TIMER: Resource = files(&["docs/examples/systemd"]);
 pub const PROMETHEUS: Resource = files(&["docs/examples/prometheus"]);
 pub const APPLICATION: Resource = files(&["docs/use/containers.md", "docs/examples"]);
+pub const SHIPPING: Resource = files(&["docs/use/ship.md", "docs/use/interfaces.md"]);
 pub const LANGUAGES: Resource = files(&[
     "docs/use/languages.md",
     "docs/use/interfaces.md",

@@ -34,13 +34,15 @@ impl Clients {
         self.surroundings.nodes = addresses;
     }
 
-    /// Checks that an address, to which the name `host` has led, can be reached and is outside the cluster.
-    pub(super) fn check_outside(&self, host: &str, to: SocketAddrV4) -> Result<(), OutsideError> {
+    /// Checks that an address, to which the name `host` has led, is outside the cluster. Returns the NIC that
+    /// leads there.
+    pub(super) fn check_outside(&self, host: &str, to: SocketAddrV4) -> Result<Nic, OutsideError> {
         let nic = nic_for((*to.ip()).into(), self.is_routed);
         if self.is_node(host, to) || self.leads_to_node(nic, to) {
             return Err(OutsideError::Cluster);
         }
-        self.stack(nic).map(drop).ok_or(OutsideError::NoRoute)
+        // Without a NIC for clients, the gateway of the local cluster leads to other machines.
+        Ok(if self.stack(nic).is_some() { nic } else { Nic::Cluster })
     }
 
     fn is_node(&self, host: &str, to: SocketAddrV4) -> bool {

@@ -32,12 +32,15 @@ impl Clients {
         ticket: Ticket,
         to: SocketAddr,
     ) -> Result<(), ServiceError> {
-        self.open(service, to, |_| ticket).map(drop).map_err(explain)
+        self.open(service, nic_for(to.ip(), self.is_routed), to, |_| ticket)
+            .map(drop)
+            .map_err(explain)
     }
 
     fn open(
         &mut self,
         service: &'static Definition,
+        nic: Nic,
         to: SocketAddr,
         ticket: impl FnOnce(StreamId) -> Ticket,
     ) -> Result<StreamId, ConnectError> {
@@ -48,7 +51,6 @@ impl Clients {
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
         }
         self.admit_outgoing(self.shares.opened_by(service))?;
-        let nic = nic_for(to.ip(), self.is_routed);
         let stack = stack_mut(&mut self.stacks, nic).ok_or(ConnectError::Unreachable)?;
         let id = stack.connect(to)?;
         let opening = Some(ticket(StreamId(nic, id)));
@@ -191,6 +193,30 @@ struct Lent<'a> {
 }
 
 impl Lent<'_> {
+    fn connect_through(&mut self, nic: Nic, to: SocketAddr) -> Option<StreamId> {
+        self.clients.open(self.service, nic, to, |id| Ticket(id.to_number())).ok()
+    }
+
+    /// Begins TLS on a new connection, or else resets it.
+    fn encrypt(
+        &mut self,
+        id: StreamId,
+        callee: &Callee,
+        protocols: &'static [&'static str],
+    ) -> Option<StreamId> {
+        match (!id.is_local())
+            .then(|| self.clients.begin_session(callee, protocols, self.now))
+            .flatten()
+        {
+            Some(session) => stack_mut(&mut self.clients.stacks, id.0)?.start_tls(id.1, session),
+            None => {
+                self.get(id).abort();
+                return None;
+            }
+        }
+        Some(id)
+    }
+
     fn stack(&self, StreamId(nic, _): StreamId) -> &HostStack {
         self.clients.stack(nic).expect("the NIC of a connection exists")
     }
@@ -221,7 +247,7 @@ impl Streams for Lent<'_> {
     }
 
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
-        self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
+        self.connect_through(nic_for(to.ip(), self.clients.is_routed), to)
     }
 
     fn connect_encrypted(
@@ -231,17 +257,7 @@ impl Streams for Lent<'_> {
         protocols: &'static [&'static str],
     ) -> Option<StreamId> {
         let id = self.connect(to)?;
-        match (!id.is_local())
-            .then(|| self.clients.begin_session(callee, protocols, self.now))
-            .flatten()
-        {
-            Some(session) => stack_mut(&mut self.clients.stacks, id.0)?.start_tls(id.1, session),
-            None => {
-                self.get(id).abort();
-                return None;
-            }
-        }
-        Some(id)
+        self.encrypt(id, callee, protocols)
     }
 
     fn connect_outside(
@@ -250,13 +266,16 @@ impl Streams for Lent<'_> {
         to: SocketAddrV4,
         is_encrypted: bool,
     ) -> Result<StreamId, OutsideError> {
-        self.clients.check_outside(host, to)?;
-        let id = match is_encrypted {
-            true if !self.clients.has_tls() => return Err(OutsideError::NoKey),
-            true => self.connect_encrypted(to.into(), &Callee::Host(host.into()), &["http/1.1"]),
-            false => self.connect(to.into()),
-        };
-        let id = id.ok_or(OutsideError::Full)?;
+        let nic = self.clients.check_outside(host, to)?;
+        if is_encrypted && !self.clients.has_tls() {
+            return Err(OutsideError::NoKey);
+        }
+        let mut id = self.connect_through(nic, to.into()).ok_or(OutsideError::Full)?;
+        if is_encrypted {
+            id = self
+                .encrypt(id, &Callee::Host(host.into()), &["http/1.1"])
+                .ok_or(OutsideError::Full)?;
+        }
         if let Some(stack) = stack_mut(&mut self.clients.stacks, id.0) {
             stack.mark_forwarded(id.1);
         }

@@ -178,7 +178,7 @@ fn outside_calls_never_reach_the_cluster_and_failures_say_why() {
         ("0.0.0.0:80", 403, "reserved"),
         ("240.0.0.1:1", 403, "reserved"),
         ("241.0.0.1:1", 403, "reserved"),
-        ("192.0.2.1:80", 502, "no way to"),
+        ("192.0.2.1:80", 502, "does not accept"),
         ("10.77.0.2:1", 502, "does not accept"),
         ("10.77.0.2:0", 502, "a port from 1"),
         ("[::1]:80", 502, "expected a host name"),

@@ -64,6 +64,14 @@ impl Callee {
         host
     }
 
+    /// A line for the log about a refusal of the proxy, whose reason names an outside host already.
+    pub(crate) fn explain(&self, reason: &str) -> String {
+        match self {
+            Callee::Outside { .. } => format!("cannot connect to {reason}"),
+            _ => format!("cannot connect to {}: {reason}", self.host()),
+        }
+    }
+
     /// The request that asks this node's proxy for the connection.
     pub(crate) fn request(&self, caller: &Name) -> String {
         let (port, kind) = match *self {

@@ -2,6 +2,7 @@
 
 mod isolation;
 mod many;
+mod pool;
 pub(super) mod programs;
 mod serving;
 
@@ -23,9 +24,10 @@ const IMAGE_BEFORE_BYTES: f64 = 2_967_568.0;
 /// A request to a machine that was killed must not hide an instance that is ready.
 const GREETING_WITHIN: Duration = Duration::from_millis(500);
 
-const PARTS: [(&str, Measure); 6] = [
+pub const PARTS: [(&str, Measure); 7] = [
     ("start", serving::measure_start),
     ("requests", serving::measure_requests),
+    ("pool", pool::measure),
     ("takeover", serving::measure_takeover),
     ("isolation", isolation::measure),
     ("many", many::measure),

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use harness::{Cluster, resp};
+use anyhow::{Result, ensure};
+use harness::resp;
 use hostkit::clock;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::World;
+use super::hypervisors::read_by_lease;
 
 /// How long the leader is suspended: several election timeouts.
 const SUSPENDED: Duration = Duration::from_secs(2);
-const BY_LEASE: &str = "coterie_raft_reads_total{by=\"lease\"}";
 
 /// A suspended process, which resumes on drop. The machine's clock continues, because QEMU reads the host's.
 struct Suspended(Pid);
@@ -59,17 +59,4 @@ pub fn leader_suspended(world: &mut World) -> Result<()> {
     ensure!(new != leader, "nobody has taken over");
     cluster.wait_until_follows(leader, new)?;
     cluster.expect(&[1, 2, 3], "x", "new")
-}
-
-/// Reads a value until the leader answers by lease, which it loses briefly at each tick of its witness.
-pub fn read_by_lease(cluster: &Cluster, leader: u16, key: &str, value: &str) -> Result<()> {
-    let count = || cluster.metric(leader, BY_LEASE);
-    let before = count()?;
-    for _ in 0..20 {
-        cluster.expect(&[leader], key, value)?;
-        if count()? > before {
-            return Ok(());
-        }
-    }
-    bail!("no read was answered by lease")
 }

@@ -83,7 +83,7 @@ fn library(world: &mut World, name: &str, needs: &'static str) -> Result<()> {
     let Some(first) = lines.next() else {
         let status = program.0.wait()?;
         ensure!(status.code() == Some(SKIPPED), "{name} has failed: {status}");
-        bail!(super::Skip(needs));
+        bail!(runner::Skip(needs));
     };
     ensure!(first == "1", "the first INCR got '{first}'");
     let (sender, replies) = mpsc::channel();

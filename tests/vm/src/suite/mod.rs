@@ -25,9 +25,7 @@ mod failures;
 mod floods;
 mod gateway;
 mod health;
-mod hosts;
 mod http;
-mod hypervisors;
 mod install;
 mod interop;
 mod invalid_requests;
@@ -68,37 +66,8 @@ mod tutorial;
 mod upgrade;
 mod workloads;
 
-use std::path::Path;
-
-use anyhow::Result;
-
+use harness::{NODES, other_nodes};
 pub use list::AREAS;
-use runner::{SKIPPED, Skip, World};
-
-/// The nodes of a cluster of the default size.
-const NODES: [u16; 3] = [1, 2, 3];
-const SERVER: &str = "target/guests/server.wasm";
-const CHURN: &str = "target/guests/churn.wasm";
-const WORKER: &str = "target/guests/worker.wasm";
-
-/// Skips the test unless the host has `what`.
-fn require(is_there: bool, what: &'static str) -> Result<()> {
-    if is_there { Ok(()) } else { Err(Skip(what).into()) }
-}
-
-fn require_file(path: &str, what: &'static str) -> Result<()> {
-    require(Path::new(path).exists(), what)
-}
-
-fn require_guests() -> Result<()> {
-    [SERVER, CHURN, WORKER].iter().try_for_each(|file| require_file(file, "tests/guests/build"))
-}
-
-fn require_root() -> Result<()> {
-    require(nix::unistd::geteuid().is_root(), "root")
-}
-
-/// The other two of [`NODES`], in ascending order.
-fn other_nodes(node: u16) -> [u16; 2] {
-    [[2, 3], [1, 3], [1, 2]][usize::from(node) - 1]
-}
+use platforms::{hosts, hypervisors};
+use runner::needs::{CHURN, SERVER, WORKER, require, require_file, require_guests, require_root};
+use runner::{SKIPPED, World};

@@ -29,8 +29,17 @@ pub fn works(world: &mut World) -> Result<()> {
 
 /// Runs the commands of a text from the manual in one shell, after the lines of `prelude`.
 pub(super) fn follow(world: &World, cluster: &Cluster, prelude: &str, text: &str) -> Result<()> {
-    let page = with_ports(text, cluster);
-    let steps = steps(&page)?;
+    follow_verbatim(world, cluster, prelude, &with_ports(text, cluster))
+}
+
+/// As [`follow`], for a text that has the cluster's own ports already.
+pub(super) fn follow_verbatim(
+    world: &World,
+    cluster: &Cluster,
+    prelude: &str,
+    text: &str,
+) -> Result<()> {
+    let steps = steps(text)?;
     let lines =
         steps.iter().map(|(command, _)| format!("{{ {command}\n}} || exit; printf {SEPARATOR}\n"));
     let path = world.folder.join("output.log");

@@ -1,6 +1,5 @@
 //! Opens the connections of programs to services and outside hosts, by asking this node's proxy.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -142,8 +141,7 @@ impl Calls {
                 self.calls.remove(index);
             let is_accepted = answer.is_ok();
             if let Err(Some(reason)) = answer {
-                self.refusals
-                    .push((epoch, format!("cannot connect to {}: {reason}", callee.host())));
+                self.refusals.push((epoch, callee.explain(&reason)));
             }
             let known = &mut self.probe.get().calls;
             let index = known.iter().position(|call| Some(call.from) == from);

@@ -132,12 +132,6 @@ impl Call {
                     "{to} leads to a node of this cluster; call services by their names instead"
                 )));
             }
-            Err(OutsideError::NoRoute) => {
-                return Err(Failure::ConnectFailed.saying(format!(
-                    "this node has no way to {ip}; a local cluster reaches only the loopback interface of \
-                     its host"
-                )));
-            }
             Err(OutsideError::NoKey) => {
                 return Err(Failure::ConnectFailed
                     .saying("this node was started without its link key, which TLS needs"));

@@ -206,6 +206,17 @@ fn change_containers(client: &mut Client<'_>) -> Result<()> {
     let round = client.round;
     client.put(&format!("/v1/groups/g{round}"), &json!({"rule": "spread"}))?;
     client.put("/v1/schedule/settings", &json!({"settle_ms": 60_000 + round}))?;
+    // These settings need the latest formats. Each round adds a revision to the history.
+    if client.get("/v1/schedule")?["cpu_limits"] == true {
+        let job = json!({
+            "image": "web",
+            "schedule": "0 0 29 2 *",
+            "outside_hosts": [format!("round-{round}.example.com")],
+            "instances": 2,
+            "resources": {"cpu_limit_millis": 100},
+        });
+        client.put("/v1/containers/job", &job)?;
+    }
     wait::retry("the container answers", SERVES_WITHIN, || client.shop("/"))?;
     let count = client.shop("/count")?;
     ensure!(count == format!("{}\n", round + 1), "the program has counted to {count}");
@@ -221,5 +232,11 @@ fn read_containers(client: &mut Client<'_>) -> Result<Value> {
     let pages =
         ["/v1/containers/web", "/v1/groups", "/v1/schedule/settings"].map(|it| client.get(it));
     let pages: Value = pages.into_iter().collect::<Result<_>>()?;
-    Ok(json!([images, pages, client.redis("GET count")?, client.shop("/")?]))
+    let mut job = Value::Null;
+    if client.get("/v1/containers")?["containers"][0]["name"] == "job" {
+        let pages =
+            ["", "/revisions", "/status"].map(|it| client.get(&format!("/v1/containers/job{it}")));
+        job = pages.into_iter().collect::<Result<_>>()?;
+    }
+    Ok(json!([images, pages, job, client.redis("GET count")?, client.shop("/")?]))
 }

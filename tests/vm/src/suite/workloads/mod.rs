@@ -1,5 +1,6 @@
 //! Containers as people build and operate them, through the command line. These tests need the guests.
 
+pub mod calls;
 pub mod example;
 pub mod files;
 pub mod history;
@@ -11,6 +12,7 @@ pub mod layout;
 pub mod output;
 mod pools;
 pub mod registry;
+pub mod shipping;
 pub mod spreading;
 pub mod updates;
 

@@ -20,6 +20,7 @@ const POOL: &str = "faults";
 pub(super) fn check(cluster: &Cluster, program: &str) -> Result<()> {
     requests_wait_together(cluster)?;
     expect_answer(cluster, POOL, &format!("/call/{POOL}"), "done\n")?;
+    calls_follow_rules(cluster)?;
     faults_hurt_nobody(cluster)?;
     cluster.run(&["rm", POOL])?;
     cluster.run(&["run", program, "--name", "single", "--replicas", "3"])?;
@@ -44,6 +45,15 @@ fn requests_wait_together(cluster: &Cluster) -> Result<()> {
     println!("50 parallel requests that each wait 1 s have taken {took:?}");
     ensure!(took <= Duration::from_millis(2_500), "they have taken {took:?}");
     Ok(())
+}
+
+/// The language test has started `back`.
+fn calls_follow_rules(cluster: &Cluster) -> Result<()> {
+    let table = serde_json::json!({ "rules": [{ "rewrite": { "path": "/say/rewritten" } }] });
+    cluster.mesh(1).put("routes/back", table)?;
+    wait::retry("the rule applies", WITHIN, || {
+        expect_answer(cluster, POOL, "/call/back", "rewritten")
+    })
 }
 
 /// Sends a request, and leaves the response to the caller.

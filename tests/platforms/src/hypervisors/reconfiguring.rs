@@ -3,14 +3,15 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::NODES;
 use harness::threads::{self, Stop};
 use harness::{program, resp};
+use runner::needs::SERVER;
 
 use super::World;
 use super::recovery::{await_status, found, run};
 use super::routed::{connect, start};
 use super::site::Site;
-use crate::suite::{NODES, SERVER};
 
 /// Labels, a fixed address, one that leads nowhere, a larger disk, and a new router.
 pub fn remotely(world: &mut World) -> Result<()> {

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use harness::leftovers;
 use harness::{Cluster, program, wait};
 use nix::unistd::Pid;
+use runner::World;
+use runner::needs::{require, require_root};
 use serde_json::Value;
-
-use crate::suite::{World, require, require_root};
 
 /// How long nodes may take to boot and to elect, on a busy machine.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(60);

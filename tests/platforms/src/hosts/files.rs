@@ -8,9 +8,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::program;
+use runner::World;
 
 use super::rig::Export;
-use crate::suite::World;
 
 const CONFIG: &str = "nodes = 3\ndisk-size = 16\nport-base = 7300\n\
     append = '2:coterie.labels=rack:r1 3:coterie.zone=own'\n\

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use api::{master_key, trust};
+use harness::NODES;
 use harness::threads::{self, Stop};
 use harness::{program, resp, wait};
 use hostkit::clock;
+use runner::needs::{SERVER, require, require_guests};
 
 use super::World;
 use super::guest::{BIOS, BLK, BOOTS_WITHIN, SCSI, UEFI, require_uefi};
 use super::lone::IMAGE;
 use super::site::Site;
-use crate::suite::{NODES, SERVER, require, require_guests};
 
 const MODELS: [(&str, &str); 4] = [(BIOS, BLK), (UEFI, SCSI), (BIOS, SCSI), (UEFI, BLK)];
 /// Each value takes several packets.
@@ -51,6 +52,7 @@ pub fn start(site: &mut Site, node: u16) -> Result<()> {
     site.start(node, MODELS[usize::from(node) - 1])
 }
 
+/// A Redis connection to a node.
 pub fn connect(site: &Site, node: u16) -> Result<redis::Connection> {
     let client = redis::Client::open(format!("redis://{}", site.address(node)))?;
     let connection =

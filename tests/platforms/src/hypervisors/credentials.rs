@@ -4,7 +4,9 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use harness::NODES;
 use harness::program;
+use runner::needs::require;
 use serde_json::Value;
 
 use super::World;
@@ -12,7 +14,6 @@ use super::lone::IMAGE;
 use super::recovery::{await_status, found, in_production, run};
 use super::routed::start;
 use super::site::Site;
-use crate::suite::{NODES, require};
 
 const UNITS: &str = "docs/examples/systemd";
 

@@ -5,7 +5,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::NODES;
 use harness::{program, wait};
+use runner::needs::{SERVER, require_guests};
 use serde_json::Value;
 
 use super::World;
@@ -13,7 +15,6 @@ use super::guest::{BOOTS_WITHIN, require_uefi};
 use super::lone::IMAGE;
 use super::routed::start;
 use super::site::Site;
-use crate::suite::{NODES, SERVER, require_guests};
 
 /// Longer than a start waits for silent members, and than an election takes.
 const WOULD_BEGIN_WITHIN: Duration = Duration::from_secs(4);

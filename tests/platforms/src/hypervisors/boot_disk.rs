@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use api::transport::{Credentials, Reply};
 use harness::{Cluster, program, wait};
 use launcher::machines::machine::EXIT_DEVICE;
+use runner::needs::require;
 use serde_json::{Value, json};
 
 use super::World;
 use super::guest::{BIOS, BLK, BOOTS_WITHIN, Guest, SCSI, UEFI, require_grub, require_uefi};
 use super::lone::IMAGE;
-use crate::suite::require;
 
 const TOKEN: &str = "0123456789abcdef";
 /// With the hash of the token, and as an editor on Windows saves it.
@@ -103,10 +103,7 @@ impl Bench {
         let mut check = Command::new("/usr/bin/python3");
         check.args(["tests/vm/clients/openapi.py", "--response", method]);
         let status = check.args([format!("/v1/machine{route}"), response.to_string()]).status()?;
-        crate::suite::require(
-            status.code() != Some(crate::suite::SKIPPED),
-            "scripts/setup --openapi",
-        )?;
+        runner::needs::require(status.code() != Some(runner::SKIPPED), "scripts/setup --openapi")?;
         ensure!(status.success(), "{method} {route} is not as documented: {response}");
         Ok(response)
     }

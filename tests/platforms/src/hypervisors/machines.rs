@@ -9,7 +9,6 @@ use launcher::machines::machine::EXIT_DEVICE;
 
 use super::lone::{Lone, Model};
 use super::{Q35, World, status_after};
-use crate::suite::sizes;
 
 /// The portable types of Proxmox VE: `kvm64`, `x86-64-v2-AES` and `x86-64-v3`. None has RDRAND or FSGSBASE.
 const PORTABLE: [&str; 3] = [
@@ -92,7 +91,7 @@ pub fn much_memory(world: &mut World) -> Result<()> {
     cluster.control("kill", 1)?;
     cluster.control("start", 1)?;
     values().try_for_each(|(key, value)| cluster.expect(&[1], &key, &value))?;
-    let capacity = sizes::capacity(&cluster)?;
+    let capacity = resp::capacity(&mut cluster.redis(1)?)?;
     ensure!(capacity > 4 << 30, "it stores only {capacity} bytes");
     Ok(())
 }

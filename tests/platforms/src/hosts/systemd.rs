@@ -6,9 +6,9 @@ use std::process::Child;
 
 use anyhow::{Context, Result, ensure};
 use harness::{program, wait};
+use runner::World;
 
 use super::rig::{self, Export, Host, SERVES_WITHIN};
-use crate::suite::World;
 
 const OPTIONS: &str = "--move --host a=192.0.2.1 --host b=192.0.2.2 --host c=192.0.2.3 --accel tcg \
     --mtu 1330 --http token --client-bridge clients --client-net 198.51.100.10/24 \

@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::{program, wait};
+use runner::World;
 
 use super::rig::{self, Export, Host, SERVES_WITHIN};
-use crate::suite::World;
 
 const OPTIONS: &str = "--host a=192.0.2.1,east --host b=192.0.2.2,west --accel tcg --disk-size 32";
 

@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use harness::{program, wait};
+use runner::World;
+use runner::needs::require;
 
 use super::rig::{self, Export, SERVES_WITHIN};
-use crate::suite::{World, require};
 
 /// A node runs as a job, and keeps its data when the job is restarted.
 pub fn runs(world: &mut World) -> Result<()> {

@@ -3,13 +3,13 @@
 use std::process::Command;
 
 use anyhow::Result;
+use harness::NODES;
 use harness::{program, wait};
 
 use super::World;
 use super::guest::BOOTS_WITHIN;
 use super::routed::found_with;
 use super::site::Site;
-use crate::suite::NODES;
 
 /// Each renewal changes the way from node 2 to the laptop and to the other nodes.
 pub fn renewals(world: &mut World) -> Result<()> {

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::program;
+use runner::World;
 
 use super::rig::{self, Export};
-use crate::suite::World;
-use crate::suite::hypervisors::paths::{Namespace, ip};
+use crate::hypervisors::paths::{Namespace, ip};
 
 const GUIDE: &str = "docs/operate/platforms.md";
 /// The packages are installed already, the hosts have no KVM, and `$HOST1` is the first process of host 1.

@@ -10,28 +10,31 @@ use anyhow::{Context, Result, ensure};
 use harness::{Program, program, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use runner::needs::require;
 use serde_json::{Value, json};
 
 use super::World;
 use super::guest::{BOOTS_WITHIN, Guest};
 use super::lone::IMAGE;
 use super::paths::{Namespace, ip, require_bridges};
-use crate::suite::require;
 
 const SUBNETS: u16 = 4;
 
 /// Machine N is in subnet N, and has the name `nodeN.test`.
 pub struct Site {
+    /// The machines that run, by the numbers of their nodes.
     pub guests: BTreeMap<u16, Guest>,
     dnsmasq: Program,
     /// The last byte of each machine's address.
     hosts: BTreeMap<u16, u8>,
     router: Namespace,
     laptop: Namespace,
+    /// Where its files are.
     pub folder: PathBuf,
 }
 
 impl Site {
+    /// Creates the networks, without any machine.
     pub fn new(world: &mut World) -> Result<Site> {
         require_bridges()?;
         require(program::is_installed("dnsmasq"), "dnsmasq (scripts/setup --hosts)")?;
@@ -68,6 +71,7 @@ impl Site {
         Ok(Site { guests: BTreeMap::new(), dnsmasq, hosts, router, laptop, folder })
     }
 
+    /// The IP address of a node.
     pub fn address(&self, node: u16) -> String {
         format!("10.{node}.0.{}", self.hosts[&node])
     }
@@ -89,6 +93,7 @@ impl Site {
         Ok(kill(Pid::from_raw(self.dnsmasq.0.id().try_into()?), Signal::SIGHUP)?)
     }
 
+    /// The path of a file in its folder.
     pub fn path(&self, name: &str) -> String {
         self.folder.join(name).to_string_lossy().into_owned()
     }
@@ -171,6 +176,7 @@ impl Site {
         command
     }
 
+    /// Runs a command on the laptop that may fail.
     pub fn attempt(&self, words: &[&str]) -> Result<Output> {
         let output = self.on_laptop(|| Ok(self.command(words).output()?))?;
         print!("{}", program::text(&output));

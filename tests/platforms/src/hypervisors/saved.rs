@@ -6,13 +6,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use harness::machine::Machine;
+use harness::other_nodes;
 use harness::qmp::Monitor;
 use harness::{Cluster, ELECTION_WITHIN, Program, resp, wait};
 use redis::Connection;
+use runner::World;
 use serde_json::json;
-
-use crate::suite::leases::read_by_lease;
-use crate::suite::{World, other_nodes};
 
 fn monitor_of(cluster: &Cluster, node: u16) -> PathBuf {
     cluster.folder().join(format!("node-{node}/qmp.sock"))
@@ -97,4 +96,17 @@ fn first_answer(cluster: &Cluster, node: u16) -> Result<redis::RedisResult<redis
     })?;
     monitor.context("no monitor")?.execute("cont", json!({}))?;
     Ok(redis::cmd("GET").arg("x").query(&mut cluster.redis(node)?))
+}
+
+/// Reads a value until the leader answers by lease, which it loses briefly at each tick of its witness.
+pub fn read_by_lease(cluster: &Cluster, leader: u16, key: &str, value: &str) -> Result<()> {
+    let count = || cluster.metric(leader, "coterie_raft_reads_total{by=\"lease\"}");
+    let before = count()?;
+    for _ in 0..20 {
+        cluster.expect(&[leader], key, value)?;
+        if count()? > before {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("no read was answered by lease")
 }

@@ -26,13 +26,13 @@ use anyhow::{Context, Result, ensure};
 use harness::{Cluster, program, resp};
 use linux_loader::loader::elf::{Elf, PvhBootCapability};
 use linux_loader::loader::{KernelLoader, KernelLoaderResult};
+use runner::World;
 use serde_json::json;
 use vm_memory::{GuestAddress, GuestMemoryMmap};
 
-use super::World;
 use lone::{IMAGE, Lone, Model};
 
-pub use saved::leader_saved;
+pub use saved::{leader_saved, read_by_lease};
 
 const Q35: Model<'_> =
     Model { board: "q35", options: "", words: "", devices: "", disk: "", clients: "" };

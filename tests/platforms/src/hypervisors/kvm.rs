@@ -4,18 +4,21 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::program;
+use runner::needs::{require, require_guests};
 
 use super::World;
-use crate::suite::{require, require_guests};
 
+/// A cluster of `q35` machines under nested KVM.
 pub fn q35(_: &mut World) -> Result<()> {
     run(&["tests/vm/hosts/kvm", "q35"])
 }
 
+/// A cluster of `microvm` machines under nested KVM.
 pub fn microvm(_: &mut World) -> Result<()> {
     run(&["tests/vm/hosts/kvm", "microvm"])
 }
 
+/// Nodes in Firecracker under nested KVM.
 pub fn firecracker(_: &mut World) -> Result<()> {
     run(&["tests/vm/hosts/firecracker"])
 }

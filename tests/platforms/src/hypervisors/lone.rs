@@ -27,6 +27,7 @@ pub struct Model<'a> {
     pub words: &'a str,
     /// More properties of all virtio devices, and of the disk; each after a comma.
     pub devices: &'a str,
+    /// The device of its disk.
     pub disk: &'a str,
     /// The `-netdev` of the clients' NIC. If it is empty, the ports of node 1 lead there.
     pub clients: &'a str,

@@ -3,12 +3,13 @@
 use std::fs;
 
 use anyhow::Result;
+use harness::NODES;
+use runner::needs::require_guests;
 
 use super::World;
 use super::lone::IMAGE;
 use super::recovery::{await_status, check, fill, rebuild, run};
 use super::site::Site;
-use crate::suite::{NODES, require_guests};
 
 const OLD_IMAGE: &str = "target/peers/coterie-c5d094d";
 const OLD_DISK: &str = "target/peers/coterie-c5d094d.qcow2";

@@ -8,8 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use harness::qmp::Monitor;
 use harness::{Program, program, wait};
-
-use crate::suite::{require, require_file};
+use runner::needs::{require, require_file};
 
 /// From power on until a node serves, with UEFI on a busy host.
 pub const BOOTS_WITHIN: Duration = Duration::from_secs(60);

@@ -5,10 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::program;
+use runner::needs::require;
+use runner::{SKIPPED, World};
 use serde_json::Value;
 
 use super::rig::Export;
-use crate::suite::{SKIPPED, World, require};
 
 const OPTIONS: &str = "--host a.example.org=192.0.2.1 --container-image example.org/coterie:1 --reads lease \
     --client-bridge br0 --client-net 198.51.100.10/24,198.51.100.1";

@@ -4,17 +4,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::NODES;
 use harness::{Cluster, ELECTION_WITHIN, program, resp, wait};
 use launcher::network::Bridge;
+use runner::needs::require;
 
 use super::lone::{Lone, Model};
 use super::{Q35, World};
-use crate::suite::{NODES, require};
 
 /// A network namespace, which is removed on drop.
 pub struct Namespace(pub Bridge, pub String);
 
 impl Namespace {
+    /// Creates the namespace with this name.
     pub fn make(name: String) -> Result<Namespace> {
         Ok(Namespace(Bridge::make(&name)?, name))
     }
@@ -35,6 +37,7 @@ pub fn ip(namespace: &str, commands: &str) -> Result<()> {
     Ok(())
 }
 
+/// Skips the test unless it can create namespaces and bridges.
 pub fn require_bridges() -> Result<()> {
     require(Bridge::obstacle().is_none(), "root, TAP devices and the command 'ip'")
 }

@@ -5,7 +5,9 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use harness::NODES;
 use harness::{program, wait};
+use runner::needs::SERVER;
 
 use super::World;
 use super::guest::BOOTS_WITHIN;
@@ -13,7 +15,6 @@ use super::lone::IMAGE;
 use super::recovery::{await_status, in_production, run};
 use super::routed::start;
 use super::site::Site;
-use crate::suite::{NODES, SERVER};
 
 /// The commands that refuse a remote cluster.
 const NEED_HYPERVISOR: [&str; 9] =
