@@ -200,7 +200,10 @@ impl Order {
                 "pending" | "processing" => (Step::Status, self.order.clone()),
                 "valid" => (Step::Certificate, url_in(&document["certificate"])),
                 _ => {
-                    return Err(explain("the authority has given up the order", &document["error"]));
+                    return Err(explain(
+                        "the authority has given up the order",
+                        &document["error"],
+                    ));
                 }
             },
         };
