@@ -1,4 +1,5 @@
-//! The tests on virtual machines that start nodes in other ways than `coterie up` does. `vm` lists and runs them.
+//! The tests on virtual machines that start nodes in other ways than `coterie up` does.
+//! `vm` lists and runs them.
 #![forbid(unsafe_code)]
 
 pub mod hosts;

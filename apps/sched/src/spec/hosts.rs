@@ -7,8 +7,8 @@ use crate::Name;
 /// The ports of an entry that names none.
 const WEB_PORTS: [u16; 2] = [80, 443];
 
-/// An entry of [`super::Template::outside_hosts`]: `HOST` or `HOST:PORT`. The host is an IPv4 address, a name,
-/// or `*.DOMAIN`.
+/// An entry of [`super::Template::outside_hosts`]: `HOST` or `HOST:PORT`. The host is an IPv4 address, a
+/// name, or `*.DOMAIN`.
 pub(super) struct HostPattern<'a> {
     host: &'a str,
     port: Option<u16>,

@@ -41,8 +41,13 @@ impl Clients {
         if self.is_node(host, to) || self.leads_to_node(nic, to) {
             return Err(OutsideError::Cluster);
         }
-        // Without a NIC for clients, the gateway of the local cluster leads to other machines.
-        Ok(if self.stack(nic).is_some() { nic } else { Nic::Cluster })
+        // In a local cluster, the NIC for clients leads nowhere, and the gateway leads to other machines.
+        Ok(if self.stack(nic).is_none() || self.is_local() { Nic::Cluster } else { nic })
+    }
+
+    /// Whether clients reach the nodes through the loopback interface of one host.
+    fn is_local(&self) -> bool {
+        self.gate.nodes().iter().any(|(_, url)| url.starts_with("http://127.0.0.1:"))
     }
 
     fn is_node(&self, host: &str, to: SocketAddrV4) -> bool {
@@ -60,17 +65,13 @@ impl Clients {
     /// Whether the address is a port of a local cluster's host that is forwarded to a node. The gateway
     /// refuses the forwarded ports that nodes do not know.
     fn leads_to_node(&self, nic: Nic, to: SocketAddrV4) -> bool {
-        let mut urls = self.gate.nodes().iter().map(|(_, url)| url);
         match nic {
             Nic::Cluster if *to.ip() == GATEWAY_IP && !self.is_routed => {
                 let url = format!("http://127.0.0.1:{}", to.port());
-                urls.any(|it| *it == url)
+                self.gate.nodes().iter().any(|(_, it)| *it == url)
             }
             // QEMU's own router stands for all ports of the host.
-            _ if Some(*to.ip()) == self.surroundings.router => {
-                urls.any(|it| it.starts_with("http://127.0.0.1:"))
-            }
-            _ => false,
+            _ => Some(*to.ip()) == self.surroundings.router && self.is_local(),
         }
     }
 }

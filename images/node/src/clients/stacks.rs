@@ -96,7 +96,7 @@ pub(super) fn create_stacks(
             let own = Attachment {
                 address: cluster_ip(settings.id),
                 prefix: CLUSTER_PREFIX,
-                gateway: settings.outside.is_none().then_some(net::addresses::GATEWAY_IP),
+                gateway: Some(net::addresses::GATEWAY_IP),
             };
             stack(cluster_mac(settings.id), own, settings.mtu, seed)
         }

@@ -330,7 +330,7 @@ impl Containers {
         self.is_state_changed = true;
     }
 
-    /// Tells the logs of replicas why their connections have failed, because programs only get an error number.
+    /// Logs why the connections of replicas have failed, because programs only get an error number.
     pub(super) fn log_refusals(&mut self) {
         for (epoch, reason) in self.tunnels.calls.refusals.drain(..) {
             if let Some(run) = self.runs.touch_epoch(epoch).filter(|run| run.last_refusal != reason)

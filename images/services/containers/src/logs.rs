@@ -25,7 +25,7 @@ use export::Occasion;
 pub(super) use log::Log;
 use log::{STAMPS_MAX, Stamp};
 
-/// A log has one stamp for so many bytes of its replica's memory, which keeps the stamps a small part of that.
+/// A log has one stamp for so many bytes of its replica's memory, so that the stamps take little of it.
 const BYTES_PER_STAMP: u64 = 2 * 1_024;
 
 pub(super) struct Logs {

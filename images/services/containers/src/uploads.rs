@@ -293,8 +293,8 @@ impl Upload {
     }
 }
 
-/// Asks the scheduler to release the oldest images of previous revisions on this disk, unless the first of them
-/// is `released` already. Returns whether it has asked.
+/// Asks the scheduler to release the oldest images of previous revisions on this disk, unless the first
+/// of them is `released` already. Returns whether it has asked.
 ///
 /// Their room takes seconds to become free, so it asks for as much again as the upload has so far.
 fn release_spare(

@@ -53,8 +53,8 @@ impl Channel {
         Rc::new(channel)
     }
 
-    /// Begins to connect to a service or an outside host; the node decides which one a name stands for. `scheme`
-    /// is `http:`, `https:` or empty.
+    /// Begins to connect to a service or an outside host; the node decides which one a name stands for.
+    /// `scheme` is `http:`, `https:` or empty.
     pub fn connect(scheme: &str, host: &[u8], port: u16) -> system::Result<Rc<Channel>> {
         let host = host.strip_suffix(b".").unwrap_or(host).to_ascii_lowercase();
         let service = host.strip_suffix(b".mesh").or(host.strip_suffix(b".localhost"));

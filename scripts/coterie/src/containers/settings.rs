@@ -40,7 +40,9 @@ pub(super) fn shortest(specification: &Specification) -> Value {
     // The default strategy depends on the groups, and other defaults on the schedule.
     let placement = json!({ "groups": document["placement"]["groups"] });
     let schedule = &document["schedule"];
-    let defaults = json!({ "image": "a", "check": {}, "ports": [80], "placement": placement, "schedule": schedule });
+    let defaults = json!({
+        "image": "a", "check": {}, "ports": [80], "placement": placement, "schedule": schedule,
+    });
     let defaults = parse(&defaults);
     let mut defaults = defaults.map(|it| it.to_json()).unwrap_or_default();
     defaults["image"] = Value::Null;

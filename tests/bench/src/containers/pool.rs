@@ -28,9 +28,9 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.condition(
         "pool",
         format!(
-            "{REQUESTS} parallel requests that each wait 1 s, to one replica of docs/examples/rust/src/bin/faults.rs \
-             on 1 node of 64 MiB; a further instance costs what the first such wave takes more than the second, \
-             including its start and all that it writes; medians of {rounds} replicas"
+            "{REQUESTS} parallel requests that each wait 1 s, to one replica of the example `faults` \
+             on 1 node of 64 MiB; a further instance costs what the first such wave takes more than the \
+             second, including its start and all that it writes; medians of {rounds} replicas"
         ),
     );
     checkout::script("scripts/toolchains/run", &Vec::from_iter(BUILD.split_whitespace()))?;

@@ -25,9 +25,9 @@ pub struct Model<'a> {
     pub options: &'a str,
     /// More words for the kernel command line.
     pub words: &'a str,
-    /// More properties of all virtio devices, and of the disk; each after a comma.
+    /// More properties of all virtio devices, each after a comma.
     pub devices: &'a str,
-    /// The device of its disk.
+    /// More properties of the disk, each after a comma.
     pub disk: &'a str,
     /// The `-netdev` of the clients' NIC. If it is empty, the ports of node 1 lead there.
     pub clients: &'a str,

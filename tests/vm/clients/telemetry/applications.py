@@ -18,7 +18,7 @@ from typing import Any
 import requests
 from google.protobuf.json_format import MessageToDict
 
-from rig import MESSAGES, Cluster, Receiver, decode, free_port, serving, wait
+from rig import MESSAGES, ROOT, Cluster, Receiver, decode, free_port, serving, wait
 
 EXPRESS = ["node", "telemetry-js/shop.cjs"]
 INSTRUMENT = [sys.executable, "telemetry/bin/opentelemetry-instrument"]
@@ -164,7 +164,7 @@ def fields(cluster: Cluster, receiver: Receiver) -> None:
 
 def containers(cluster: Cluster, receiver: Receiver) -> None:
     """A line of a container has its service, its replica, its time, its severity and its request's trace."""
-    cluster.run("run", "target/guests/worker.wasm", "--name", "web")
+    cluster.run("run", str(ROOT / "target/guests/worker.wasm"), "--name", "web")
     trace_ids = [bytes([number] * 16) for number in range(1, 201)]
     for trace_id in trace_ids:
         headers = {"Host": "web", "traceparent": f"00-{trace_id.hex()}-{'1' * 16}-01"}

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! state   the length of the process's record (u32) and the record, how much of its output was logged (u64),
-//!         the log, the health check, the program ends, and from version 11 of the cluster on the log's stamps
+//!         the log, the health check, the program ends, the log's stamps (from cluster version 11 on)
 //! ```
 
 use alloc::string::{String, ToString};

@@ -1,8 +1,8 @@
 //! Requests for what only the owner of a replica knows, and the messages that fetch it.
 //!
-//! A message has its kind, the ID of its request, the replica's first epoch and an offset in its log (u64 each).
-//! The kind is twice the number of the [`Subject`], plus one for an answer. An answer has the offset of its first
-//! byte, and ends with its content.
+//! A message has its kind, the ID of its request, the replica's first epoch and an offset in its log (u64
+//! each). The kind is twice the number of the [`Subject`], plus one for an answer. An answer has the offset
+//! of its first byte, and ends with its content.
 
 use alloc::boxed::Box;
 use alloc::format;
