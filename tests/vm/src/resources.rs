@@ -120,11 +120,12 @@ mod tests {
     use crate::SUITE;
 
     /// Tests write these, build with them, or only name them in a message or a pattern.
-    const NO_INPUTS: [&str; 10] = [
+    const NO_INPUTS: [&str; 11] = [
         "scripts/",
         "scripts/image",
         "scripts/setup",
         "target/examples",
+        "target/examples/shop/shop.wasm",
         "target/guests/hello.wasm",
         "target/peers/coterie-",
         "target/shop/shop.toml",

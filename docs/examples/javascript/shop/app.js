@@ -1,10 +1,10 @@
 // A Hono application that keeps a counter in the store, reads its settings, logs, and calls an outside API.
 
-import { Hono } from "hono";
 import { get as setting } from "wasi:config/store@0.2.0-rc.1";
 import { increment } from "wasi:keyvalue/atomics@0.2.0-draft";
 import { open } from "wasi:keyvalue/store@0.2.0-draft";
 import { log } from "wasi:logging/logging@0.1.0-draft";
+import { Hono } from "hono";
 
 const app = new Hono();
 

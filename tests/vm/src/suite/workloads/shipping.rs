@@ -71,9 +71,10 @@ fn other_hosts_are_refused(
     let path = format!("{folder}/shop/shop.toml");
     fs::write(&path, fs::read_to_string(&path)?.replace("[\"rates.", "[\"other."))?;
     cluster.run(&["apply", &path])?;
+    let answer = get_rate()?;
     ensure!(
-        get_rate()?.contains("Something has gone wrong"),
-        "the shop has reached a host that it does not list"
+        answer == "Internal Server Error",
+        "for a host that it does not list, the shop answers {answer}"
     );
     cluster.prints(&["logs", "shop", "--all"], &["add --allow-host rates.test:"])
 }
