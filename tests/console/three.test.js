@@ -183,6 +183,8 @@ test("a container's page has its use, output, routes and revisions, and changes 
     const parent = `traceparent: 00-${randomBytes(16).toString("hex")}-00f067aa0ba902b7-01`;
     return execFileSync("curl", ["-sf", "--noproxy", "*", "-H", "Host: web", "-H", parent, url]).toString();
   };
+  await row(page, "Replicas", "web/2").waitFor();
+  await row(page, "Replicas", "web/1").waitFor({ state: "detached" });
   ask("/say/<b>hello");
   await page.getByRole("link", { name: "web", exact: true }).click();
   await shows(row(page, "Replicas", "healthy"), /\d\.\d %\s+[\d.]+ KiB/);
@@ -199,6 +201,8 @@ test("a container's page has its use, output, routes and revisions, and changes 
 
   await visit(page, "containers");
   await page.getByRole("link", { name: "web", exact: true }).click();
+  // A replica may be gone when the page asks about it.
+  profile.mayFail = true;
   await button(page, "Roll back to revision 1").click();
   await shows(row(page, "Revisions", "current"), /^\s*3/);
   await until("the first version answers", () => ask("/") === "1");
@@ -208,6 +212,8 @@ test("a container's page has its use, output, routes and revisions, and changes 
   await button(page, "Restart web").click();
   await shows(row(page, "Revisions", "current"), /^\s*4/);
   await cluster.call(1, "/v1/mesh/routes/shop.example.com", { method: "DELETE" });
+  await visit(page, "overview");
+  profile.mayFail = false;
 });
 
 test("the overview warns of a container that keeps restarting", async () => {
@@ -264,7 +270,8 @@ test("updates keep focus, typed text, selection and scroll position", async () =
   const write = async (key) => {
     const { version } = JSON.parse(await cluster.put(1, `/v1/kv/${key}`, "1"));
     await until("the page knows the write", async () => {
-      return Number(/commit (\d+)/.exec(await nodeRow(page, 1).innerText())[1]) >= version;
+      const [, commit] = /commit ([\d,]+)/.exec(await nodeRow(page, 1).innerText());
+      return Number(commit.replaceAll(",", "")) >= version;
     });
   };
   await field("Key").fill("half typed");

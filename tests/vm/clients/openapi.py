@@ -175,6 +175,11 @@ def containers(cluster, module):
     cluster.ask("post", "/v1/containers/web/snapshot", node=owner)
     cluster.ask("post", "/v1/containers/web/restart?dry_run=true")
     cluster.ask("post", "/v1/containers/web/scale", {"replicas": 1})
+    cluster.get("/v1/containers/web/usage")
+    cluster.ask("put", "/v1/containers/web", {"image": "web", "environment": {"VERSION": "2"}})
+    cluster.get("/v1/containers/web/status", until=lambda it: [one["revision"] for one in it["replicas"]] == [2])
+    cluster.get("/v1/containers/web/revisions")
+    cluster.ask("post", "/v1/containers/web/rollback?dry_run=true")
     for method in ["put", "get", "delete"]:
         cluster.ask(method, f"/v1/schedule/nodes/{status['replicas'][0]['node']}/drain")
     return ["/v1/containers/web", "/v1/groups/all", "/v1/images/web"]

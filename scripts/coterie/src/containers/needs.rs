@@ -44,7 +44,7 @@ pub(super) fn derive(
         // Its collector lets the heap reach 4 MiB, and each connection has stacks and buffers.
         (..4_096, true) => (8, 250),
         (_, true) => (16, 250),
-        (..384, _) => (if uses_store { STORE_MEMORY_MIB } else { 1 }, 50),
+        (..384, _) => (1, 50),
         // A small interpreter, or a database with its cache.
         (..2_048, _) => (4, 100),
         (..4_096, _) => (8, 250),
@@ -53,7 +53,8 @@ pub(super) fn derive(
     };
     if !given.memory {
         let further = u64::from(template.instances.unwrap_or(1).saturating_sub(1));
-        template.resources.memory_bytes = memory_mib * MIB + further * INSTANCE_BYTES;
+        let least = if uses_store { STORE_MEMORY_MIB * MIB } else { 0 };
+        template.resources.memory_bytes = least.max(memory_mib * MIB + further * INSTANCE_BYTES);
     }
     if !given.cpu {
         let limit = template.cpu_limit_millis.filter(|limit| *limit != NO_CPU_LIMIT);
