@@ -177,7 +177,9 @@ def containers(cluster, module):
     cluster.ask("post", "/v1/containers/web/scale", {"replicas": 1})
     cluster.get("/v1/containers/web/usage")
     cluster.ask("put", "/v1/containers/web", {"image": "web", "environment": {"VERSION": "2"}})
-    cluster.get("/v1/containers/web/status", until=lambda it: [one["revision"] for one in it["replicas"]] == [2])
+    cluster.get(
+        "/v1/containers/web/status", until=lambda it: [one["revision"] for one in it["replicas"]] == [2]
+    )
     cluster.get("/v1/containers/web/revisions")
     cluster.ask("post", "/v1/containers/web/rollback?dry_run=true")
     for method in ["put", "get", "delete"]:
