@@ -11,7 +11,7 @@ use api::{Cluster, Nodes};
 use operations::containers::rows;
 use serde_json::json;
 
-use super::status::Status;
+use super::status::{NO_SUCH_CONTAINER, Status};
 use super::{Replica, stacks};
 use source::{Excerpt, Line, Source};
 
@@ -92,13 +92,17 @@ pub(crate) fn show(
 /// Whether following cannot go on. Any other error passes, as when a node restarts.
 fn is_final(error: &anyhow::Error) -> bool {
     let is_closed = |it: &std::io::Error| it.kind() == std::io::ErrorKind::BrokenPipe;
-    error.to_string() == "no such container" || error.downcast_ref().is_some_and(is_closed)
+    error.to_string() == NO_SUCH_CONTAINER || error.downcast_ref().is_some_and(is_closed)
 }
 
 impl Printer<'_> {
+    fn status(&mut self) -> anyhow::Result<Status> {
+        Status::fetch(&mut self.nodes, self.name)?.context(NO_SUCH_CONTAINER)
+    }
+
     /// Reads all replicas. One whose node does not answer does not hold up the others for good.
     fn read_all(&mut self) -> anyhow::Result<()> {
-        let status = Status::fetch(&mut self.nodes, self.name)?.context("no such container")?;
+        let status = self.status()?;
         let replicas = rows(&status.0, "replicas").iter();
         let numbers = replicas.filter_map(|row| row["replica"].as_str()?.parse::<Replica>().ok());
         let numbers = Vec::from_iter(numbers.map(|replica| replica.number));
@@ -154,7 +158,7 @@ impl Printer<'_> {
 
     /// The replica that a node takes if it is given no number, as far as the status tells.
     fn first_replica(&mut self, is_previous: bool) -> anyhow::Result<String> {
-        let status = Status::fetch(&mut self.nodes, self.name)?.context("no such container")?;
+        let status = self.status()?;
         let replica = match is_previous {
             true => &status.container()["failed_replica"],
             false => &status.0["replicas"][0]["replica"],
@@ -214,4 +218,18 @@ fn last_lines(log: &[u8]) -> String {
     let text = String::from_utf8_lossy(&stacks::demangle(log)).replace(is_control, "");
     let lines = text.lines().skip(text.lines().count().saturating_sub(LAST_LINES));
     lines.flat_map(|line| ["    ", line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_lines_are_few_and_plain() {
+        assert_eq!(last_lines(b"a\x1b\r\n\tb"), "    a\n    \tb\n");
+        for count in [LAST_LINES, LAST_LINES + 1, 5_000] {
+            let shown = last_lines(("a\n".repeat(count - 1) + "b").as_bytes());
+            assert_eq!(shown, "    a\n".repeat(LAST_LINES - 1) + "    b\n");
+        }
+    }
 }

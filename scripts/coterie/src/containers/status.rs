@@ -6,6 +6,9 @@ use serde_json::Value;
 
 use super::Replica;
 
+/// What a node answers about a container that does not exist.
+pub(super) const NO_SUCH_CONTAINER: &str = "no such container";
+
 const SUCCESS: &str = "exited with code 0";
 /// How the reasons begin for which the program is to blame, and not its node or an operator.
 const FAILURES: [&str; 5] = ["exited", "trapped", "ran out", "could not", "failed"];
@@ -16,7 +19,7 @@ impl Status {
     /// `None` if it does not exist, or is being deleted.
     pub(super) fn fetch(nodes: &mut Nodes<'_>, name: &str) -> anyhow::Result<Option<Status>> {
         let status = match nodes.ask(&format!("/v1/containers/{name}/status"), None)? {
-            Answer::NotFound(text) if text == "no such container" => return Ok(None),
+            Answer::NotFound(text) if text == NO_SUCH_CONTAINER => return Ok(None),
             answer => Status(document(answer)?),
         };
         Ok((status.container()["condition"] != "deleting").then_some(status))
