@@ -41,9 +41,13 @@ pub const ELECTION_WITHIN: Duration = Duration::from_secs(15);
 /// The nodes of a cluster of the default size.
 pub const NODES: [u16; 3] = [1, 2, 3];
 
-/// The other two of [`NODES`], in ascending order.
+/// The first two of [`NODES`] that are not this node, which may also be one of a larger cluster.
 pub fn other_nodes(node: u16) -> [u16; 2] {
-    [[2, 3], [1, 3], [1, 2]][usize::from(node) - 1]
+    match node {
+        1 => [2, 3],
+        2 => [1, 3],
+        _ => [1, 2],
+    }
 }
 
 /// A field of a JSON object, which must be a number.
