@@ -200,17 +200,21 @@ fn each_pair_shakes_hands_once_and_then_rests() {
 /// So do the followers of a large cluster talk, and each further frame would wake a machine.
 #[test]
 fn occasional_messages_take_no_more_frames_than_in_clear() {
-    let [clear, encrypted] = [Key::None, Key::Own].map(|key| {
-        let mut wire = Wire::pair([key; 2]);
-        wire.sent.clear();
-        for from in [1, 2, 1, 1, 2, 2, 1] {
-            wire.say(from, 3 - from, 1);
-            wire.run(1_000);
-        }
-        assert_eq!(wire.received.len(), 7);
-        wire.sent.len()
-    });
-    assert_eq!(encrypted, clear);
+    // A slow link also sends pings.
+    for delay_ms in [0, 30] {
+        let [clear, encrypted] = [Key::None, Key::Own].map(|key| {
+            let mut wire = Wire::pair([key; 2]);
+            wire.delay_min_ms = delay_ms;
+            wire.sent.clear();
+            for from in [1, 2, 1, 1, 2, 2, 1] {
+                wire.say(from, 3 - from, 1);
+                wire.run(1_000);
+            }
+            assert_eq!(wire.received.len(), 7);
+            wire.sent.len()
+        });
+        assert_eq!(encrypted, clear, "{delay_ms} ms");
+    }
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! The round trips of data say little about that: acknowledgements are delayed, and those of repeated frames
 //! are ambiguous. So a link whose frames take long sends a *ping*. That is a short probe (see `path`) whose
 //! length identifies it, so nodes of release 0.3.0 answer it, too. A healthy LAN sees no pings.
+//!
+//! On a busy host all links are slow, and a ping on each of them would make the host busier. So only a link
+//! that carries many frames pings as often as it likes. The quiet links of a node take turns.
 
 use alloc::vec;
 
@@ -15,10 +18,32 @@ const NEAR: Duration = Duration::from_millis(limits::ROUND_TRIP_NEAR_MS);
 const FARTHEST: Duration = Duration::from_millis(limits::ROUND_TRIP_MAX_MS);
 /// The least time between two measurements.
 const PING_EVERY: Duration = Duration::from_millis(2 * limits::ROUND_TRIP_MAX_MS);
+/// A link is quiet until it has sent this many frames since its last ping.
+const QUIET_FRAMES_MAX: u8 = 16;
+/// So many quiet links may be measured at once. After that, one may be measured every [`PING_EVERY`].
+const QUIET_PINGS_AT_ONCE: u64 = 4;
 /// A peer that has not been measured for this long no longer counts: it is gone, or of no interest.
 const COUNTS_FOR: Duration = Duration::from_secs(15);
 /// The lengths of pings in bytes. Shorter content is an answer.
 const LENGTHS: core::ops::Range<u16> = 3..35;
+
+/// Limits the pings of all quiet links of a node.
+#[derive(Debug, Default)]
+pub(super) struct QuietPings {
+    /// When the whole burst is allowed again.
+    refilled: Instant,
+}
+
+impl QuietPings {
+    fn take(&mut self, now: Instant) -> bool {
+        let refilled = self.refilled.max(now) + PING_EVERY;
+        let is_allowed = refilled <= now + PING_EVERY.times(QUIET_PINGS_AT_ONCE);
+        if is_allowed {
+            self.refilled = refilled;
+        }
+        is_allowed
+    }
+}
 
 /// The distance to one peer.
 #[derive(Debug, Default)]
@@ -32,6 +57,7 @@ pub(super) struct Distance {
     sent: Option<Instant>,
     is_due: bool,
     rests_until: Instant,
+    frames_since_ping: u8,
 }
 
 impl Distance {
@@ -40,16 +66,23 @@ impl Distance {
     }
 
     /// A frame has taken longer than it would on a LAN.
-    pub(super) fn doubt(&mut self, now: Instant) {
-        self.is_due |= now >= self.rests_until;
+    pub(super) fn doubt(&mut self, quiet_pings: &mut QuietPings, now: Instant) {
+        if !self.is_due && now >= self.rests_until {
+            self.is_due = !self.is_quiet() || quiet_pings.take(now);
+        }
     }
 
     /// A frame is sent. A distant peer is measured for as long as the link is in use.
     #[inline]
     pub(super) fn note_traffic(&mut self, now: Instant) {
-        if self.round_trip > Duration::ZERO {
-            self.doubt(now);
+        self.frames_since_ping = self.frames_since_ping.saturating_add(1);
+        if self.round_trip > Duration::ZERO && !self.is_quiet() {
+            self.is_due |= now >= self.rests_until;
         }
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.frames_since_ping < QUIET_FRAMES_MAX
     }
 
     pub(super) fn has_frame(&self) -> bool {
@@ -62,6 +95,7 @@ impl Distance {
             self.length =
                 Some(self.length + 1).filter(|it| LENGTHS.contains(it)).unwrap_or(LENGTHS.start);
             self.sent = Some(now);
+            self.frames_since_ping = 0;
             self.rests_until = now + PING_EVERY;
             vec![0; self.length.into()].into()
         })
@@ -123,7 +157,7 @@ mod tests {
         let mut now = Instant::ORIGIN;
         for sample_ms in samples_ms {
             now += PING_EVERY;
-            distance.doubt(now);
+            distance.doubt(&mut QuietPings::default(), now);
             let length = distance.next_content(now).unwrap().len() as u16;
             now += Duration::from_millis(*sample_ms);
             assert!(!distance.handle(&(length + 1).to_le_bytes(), now), "it answers another probe");
@@ -152,7 +186,7 @@ mod tests {
     fn doubts_cause_few_pings() {
         let mut distance = Distance::default();
         let pings = (0..10_000).map(Instant::from_millis).filter(|now| {
-            distance.doubt(*now);
+            distance.doubt(&mut QuietPings::default(), *now);
             distance.next_content(*now).is_some()
         });
         assert_eq!(pings.count(), 5);

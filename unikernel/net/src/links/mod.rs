@@ -178,6 +178,7 @@ pub struct Links {
     /// The peers whose MTU has changed since [`Links::poll_mtu`].
     resized: BTreeSet<NodeId>,
     farthest: distance::Farthest,
+    quiet_pings: distance::QuietPings,
     counters: Counters,
 }
 
@@ -212,6 +213,7 @@ impl Links {
             is_disconnected: false,
             resized: BTreeSet::new(),
             farthest: distance::Farthest::default(),
+            quiet_pings: distance::QuietPings::default(),
             counters: Counters::default(),
         }
     }
@@ -398,7 +400,10 @@ impl Links {
         self.round_robin.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
         let mtu = peer.mtu();
-        if let Err(refusal) = peer.handle(&repr, packet.content(), self.memory.offer(), now) {
+        let memory = self.memory.offer();
+        if let Err(refusal) =
+            peer.handle(&repr, packet.content(), memory, &mut self.quiet_pings, now)
+        {
             self.salvage(&repr, packet.content());
             return Err(refusal);
         }

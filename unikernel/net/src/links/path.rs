@@ -5,13 +5,14 @@
 //! It only counts if that first one is answered, which tells a narrow path from a peer that is gone, or too
 //! old to know probes.
 //!
-//! A probe is a datagram of [`wire::ServiceId::PROBE`] with zeros. Its answer has two bytes: the length of
+//! A probe is a datagram of [`ServiceId::PROBE`] with zeros. Its answer has two bytes: the length of
 //! the content of the longest probe that has arrived since the last answer.
 
 use alloc::vec;
 
 use base::{Duration, Instant};
 use bytes::Bytes;
+use wire::{Kind, Repr, ServiceId};
 
 use super::frame::HEADERS_BYTES;
 
@@ -22,6 +23,12 @@ pub(super) const CONTENT_MIN: usize =
 const QUIET_ROUNDS: u8 = 3;
 /// How long a narrow path is not searched again (`PMTU_RAISE_TIMER`).
 const RAISE_AFTER: Duration = Duration::from_secs(600);
+
+/// Whether the frame is the answer to a probe.
+pub(super) fn is_answer(repr: &Repr) -> bool {
+    let is_probe = matches!(repr.kind, Kind::Datagram { service: ServiceId::PROBE, .. });
+    is_probe && usize::from(repr.length) == size_of::<u16>()
+}
 
 /// The path to one peer.
 #[derive(Debug)]

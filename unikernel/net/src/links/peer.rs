@@ -9,7 +9,7 @@ use wire::{FrameError, Kind, Lane, Repr, ServiceId, TraceContext};
 
 use super::assembly::{Incoming, Part};
 use super::datagrams::Datagrams;
-use super::distance::Distance;
+use super::distance::{Distance, QuietPings};
 use super::lane::{self, LaneState, Payload};
 use super::outbox::Outgoing;
 use super::path::Path;
@@ -182,6 +182,7 @@ impl Peer {
         repr: &Repr,
         content: &[u8],
         memory: Option<&Budget>,
+        quiet_pings: &mut QuietPings,
         now: Instant,
     ) -> Result<(), FrameError> {
         let own = self.own_life;
@@ -211,7 +212,7 @@ impl Peer {
             && lane.handle_acknowledgement(repr.wanted, repr.selective, &mut self.rtt, now)
             && self.rtt.smoothed() > Some(lane::NEAR_ACKNOWLEDGED_WITHIN)
         {
-            self.distance.doubt(now);
+            self.distance.doubt(quiet_pings, now);
         }
         match repr.kind {
             Kind::Acknowledgement { reads_bundles } => {
@@ -439,14 +440,14 @@ impl Peer {
         })
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
+    pub(super) fn handle_timeout(&mut self, quiet_pings: &mut QuietPings, now: Instant) {
         if self.path.handle_timeout(now) {
             self.follow_path();
         }
         let was_late = self.urgent.handle_timeout(&mut self.rtt, now)
             | self.bulk.handle_timeout(&mut self.rtt, now);
         if was_late {
-            self.distance.doubt(now);
+            self.distance.doubt(quiet_pings, now);
             self.path.suspect(self.urgent.lost_again_bytes().max(self.bulk.lost_again_bytes()));
         }
         if was_late && self.rtt.backoff() >= SILENT_AFTER {

@@ -164,7 +164,7 @@ impl Links {
         for id in &self.round_robin.busy {
             let Some(peer) = self.peers.get_mut(id) else { continue };
             let mtu = peer.mtu();
-            peer.handle_timeout(now);
+            peer.handle_timeout(&mut self.quiet_pings, now);
             if peer.mtu() != mtu {
                 self.resized.insert(*id);
             }

@@ -36,3 +36,23 @@ fn a_distant_link_with_losses_is_as_fast_as_tcp() {
         assert!(rate >= of_tcp, "{round_trip_ms} ms, {loss} in 1,000: {rate} B/s, not {of_tcp}");
     }
 }
+
+/// On a busy host all links are slow, and pings would make it busier.
+#[test]
+fn quiet_links_share_a_few_pings() {
+    let mut network = Network::new(32, 1);
+    network.delay_min = Duration::from_millis(30);
+    network.delay_max = Duration::from_millis(30);
+    let messages = 300;
+    for to in (2..=32).cycle().take(messages) {
+        network.send(1, to, Lane::Urgent, vec![0; 32]).unwrap();
+        network.run(Duration::from_millis(200));
+    }
+    let now = network.now;
+    let links = &mut network.nodes.get_mut(&node(1)).unwrap().0;
+    assert_eq!(links.poll_round_trip(now), Some(Duration::from_millis(60)));
+    let resent: u64 = links.status(now).map(|(_, status)| status.resent).sum();
+    // Each message and each copy has an acknowledgement.
+    let others = network.frames - 2 * (messages as u64 + resent);
+    assert!(others < messages as u64 / 2, "{others} further frames");
+}

@@ -17,7 +17,7 @@ use pool::{Frame, Pool};
 use wire::sealed::{self, PREFIX_BYTES, Parts, TRAILER_BYTES};
 use wire::{FrameError, Kind, Repr};
 
-use super::{Config, Life, Links, frame};
+use super::{Config, Life, Links, frame, path};
 use channel::{Channel, Received};
 use own::Own;
 use rate_limits::RateLimits;
@@ -320,7 +320,7 @@ impl Links {
         let it = self.encryption.as_deref_mut().expect("the node has a key");
         let channel = it.channels.get_mut(&repr.destination).expect("each link has a channel");
         channel.seal(&it.own, frame::fill(&mut frame, repr, content, TRAILER_BYTES));
-        if matches!(repr.kind, Kind::Acknowledgement { .. }) {
+        if matches!(repr.kind, Kind::Acknowledgement { .. }) || path::is_answer(repr) {
             channel.expect_no_answer();
         }
         frame
