@@ -36,7 +36,7 @@ impl Links {
     pub(super) fn lose_frames(&mut self, now: Instant) {
         while let Some(id) = self.next_to_serve(now, Peer::has_frame)
             && let Some(peer) = self.peers.get_mut(&id)
-            && peer.next_frame(&self.config, id, now).is_some()
+            && peer.next_frame(&self.config, id, &mut self.quiet_pings, now).is_some()
         {}
     }
 }

@@ -19,7 +19,9 @@ const FARTHEST: Duration = Duration::from_millis(limits::ROUND_TRIP_MAX_MS);
 /// The least time between two measurements.
 const PING_EVERY: Duration = Duration::from_millis(2 * limits::ROUND_TRIP_MAX_MS);
 /// A link is quiet until it has sent this many frames since its last ping.
-const QUIET_FRAMES_MAX: u8 = 16;
+const QUIET_FRAMES_MAX: u8 = 128;
+/// The least time between two measurements of a quiet link, which leaves turns to the others.
+const QUIET_PING_EVERY: Duration = Duration::from_millis(6 * limits::ROUND_TRIP_MAX_MS);
 /// So many quiet links may be measured at once. After that, one may be measured every [`PING_EVERY`].
 const QUIET_PINGS_AT_ONCE: u64 = 4;
 /// A peer that has not been measured for this long no longer counts: it is gone, or of no interest.
@@ -56,7 +58,7 @@ pub(super) struct Distance {
     length: u16,
     sent: Option<Instant>,
     is_due: bool,
-    rests_until: Instant,
+    pinged: Option<Instant>,
     frames_since_ping: u8,
 }
 
@@ -67,22 +69,20 @@ impl Distance {
 
     /// A frame has taken longer than it would on a LAN.
     pub(super) fn doubt(&mut self, quiet_pings: &mut QuietPings, now: Instant) {
-        if !self.is_due && now >= self.rests_until {
-            self.is_due = !self.is_quiet() || quiet_pings.take(now);
+        let is_quiet = self.frames_since_ping < QUIET_FRAMES_MAX;
+        let rest = if is_quiet { QUIET_PING_EVERY } else { PING_EVERY };
+        if !self.is_due && self.pinged.is_none_or(|at| now >= at + rest) {
+            self.is_due = !is_quiet || quiet_pings.take(now);
         }
     }
 
     /// A frame is sent. A distant peer is measured for as long as the link is in use.
     #[inline]
-    pub(super) fn note_traffic(&mut self, now: Instant) {
+    pub(super) fn note_traffic(&mut self, quiet_pings: &mut QuietPings, now: Instant) {
         self.frames_since_ping = self.frames_since_ping.saturating_add(1);
-        if self.round_trip > Duration::ZERO && !self.is_quiet() {
-            self.is_due |= now >= self.rests_until;
+        if self.round_trip > Duration::ZERO {
+            self.doubt(quiet_pings, now);
         }
-    }
-
-    fn is_quiet(&self) -> bool {
-        self.frames_since_ping < QUIET_FRAMES_MAX
     }
 
     pub(super) fn has_frame(&self) -> bool {
@@ -96,7 +96,7 @@ impl Distance {
                 Some(self.length + 1).filter(|it| LENGTHS.contains(it)).unwrap_or(LENGTHS.start);
             self.sent = Some(now);
             self.frames_since_ping = 0;
-            self.rests_until = now + PING_EVERY;
+            self.pinged = Some(now);
             vec![0; self.length.into()].into()
         })
     }
@@ -156,7 +156,7 @@ mod tests {
         let mut distance = Distance::default();
         let mut now = Instant::ORIGIN;
         for sample_ms in samples_ms {
-            now += PING_EVERY;
+            now += QUIET_PING_EVERY;
             distance.doubt(&mut QuietPings::default(), now);
             let length = distance.next_content(now).unwrap().len() as u16;
             now += Duration::from_millis(*sample_ms);
@@ -184,11 +184,16 @@ mod tests {
 
     #[test]
     fn doubts_cause_few_pings() {
-        let mut distance = Distance::default();
-        let pings = (0..10_000).map(Instant::from_millis).filter(|now| {
-            distance.doubt(&mut QuietPings::default(), *now);
-            distance.next_content(*now).is_some()
-        });
-        assert_eq!(pings.count(), 5);
+        for (frame_every_ms, expected) in [(1, 5), (100, 2)] {
+            let mut distance = Distance::default();
+            let mut quiet_pings = QuietPings::default();
+            let times = (0..10_000).step_by(frame_every_ms).map(Instant::from_millis);
+            let pings = times.filter(|now| {
+                distance.note_traffic(&mut quiet_pings, *now);
+                distance.doubt(&mut quiet_pings, *now);
+                distance.next_content(*now).is_some()
+            });
+            assert_eq!(pings.count(), expected);
+        }
     }
 }

@@ -372,9 +372,10 @@ impl Peer {
         &mut self,
         config: &Config,
         destination: NodeId,
+        quiet_pings: &mut QuietPings,
         now: Instant,
     ) -> Option<(Repr, Bytes)> {
-        self.distance.note_traffic(now);
+        self.distance.note_traffic(quiet_pings, now);
         let datagram = self.datagrams.pop().or_else(|| self.next_probe(now));
         let (lane, state) = if datagram.is_some() || self.urgent.has_frame(now) {
             (Lane::Urgent, &mut self.urgent)

@@ -99,7 +99,12 @@ impl Links {
             let id = self.next_to_serve(now, has_frame)?;
             match self.fate(id, now) {
                 Fate::Waits => {}
-                Fate::Lost => drop(self.peers.get_mut(&id)?.next_frame(&self.config, id, now)?),
+                Fate::Lost => drop(self.peers.get_mut(&id)?.next_frame(
+                    &self.config,
+                    id,
+                    &mut self.quiet_pings,
+                    now,
+                )?),
                 fate => return Some(Ready::Envelope { id, is_sealed: fate == Fate::Sealed }),
             }
         }
@@ -117,7 +122,7 @@ impl Links {
         };
         let peer = self.peers.get_mut(&id)?;
         self.round_robin.last_served = Some(id);
-        let (repr, content) = peer.next_frame(&self.config, id, now)?;
+        let (repr, content) = peer.next_frame(&self.config, id, &mut self.quiet_pings, now)?;
         let urgency = match (repr.kind, repr.lane) {
             (Kind::Datagram { .. }, _) => Urgency::Datagram,
             (Kind::Acknowledgement { .. }, _) => Urgency::Acknowledgement,
