@@ -18,7 +18,7 @@ const JCO: [&str; 2] = ["jco", "--version"];
 const CHECKS: &str = "checks";
 
 /// Builds the Hono program of `docs/examples/javascript/shop` with the commands of the manual, and returns
-/// the path of the component. It needs nodes of 512 MiB.
+/// the path of the component. It needs nodes of 256 MiB.
 pub fn build_shop() -> Result<String> {
     let prelude = install(JCO)?;
     // Another test may build it too, and may be uploading the result.
@@ -52,7 +52,7 @@ fn shell(script: &str) -> Result<()> {
 pub fn work(world: &mut World) -> Result<()> {
     let shop = build_shop()?;
     let checks = build_checks()?;
-    let cluster = &world.boot(&["--memory", "512", "--disk-size", "1024"])?;
+    let cluster = &world.boot(&["--memory", "256", "--disk-size", "1024"])?;
     let commands = section(PAGE, "Run the example")?;
     tutorial::follow(
         world,

@@ -44,16 +44,16 @@ pub fn zig(world: &mut World) -> Result<()> {
     keeps_count(&follow(world, "Zig", ["zig", "version"], &[])?, "zig")
 }
 
-/// A `wasi:http` component on nodes of 512 MiB.
+/// A `wasi:http` component on nodes of 256 MiB.
 pub fn javascript(world: &mut World) -> Result<()> {
-    let cluster = follow(world, "JavaScript", ["jco", "--version"], &["--memory", "512"])?;
+    let cluster = follow(world, "JavaScript", ["jco", "--version"], &["--memory", "256"])?;
     moves(&cluster, "javascript")?;
     echoes_and_calls(&cluster, "javascript")
 }
 
-/// A `wasi:http` component on nodes of 512 MiB.
+/// A `wasi:http` component on nodes of 256 MiB.
 pub fn python(world: &mut World) -> Result<()> {
-    let cluster = follow(world, "Python", ["componentize-py", "--version"], &["--memory", "512"])?;
+    let cluster = follow(world, "Python", ["componentize-py", "--version"], &["--memory", "256"])?;
     keeps_count(&cluster, "python")?;
     echoes_and_calls(&cluster, "python")
 }

@@ -26,7 +26,7 @@ pub fn follows_the_guide(world: &mut World) -> Result<()> {
     fs::copy(build_shop()?, format!("{folder}/shop/shop.wasm"))?;
 
     let name_server = outside::start_name_server()?;
-    let cluster = &world.boot(&["--memory", "512", "--dns", &name_server])?;
+    let cluster = &world.boot(&["--memory", "256", "--dns", &name_server])?;
     let authority = Authority::create(&world.folder.join("authority"))?;
     authority.be_trusted_by(cluster)?;
     let port = cluster.allow(1)?;
