@@ -67,7 +67,11 @@ impl Node {
         let (token, grant) = (Token(pending.span.0), pending.caller.grant);
         // The memory of the body passes to the write, without a moment in which another client could take it.
         let account = match (&pending.requester, &command) {
-            (Requester::Page(socket), Command::Write(_)) => self.clients.account(*socket),
+            (Requester::Page(socket), Command::Write(_)) => {
+                // The reply is lost with the connection, so the request must end with it.
+                self.clients.watch(*socket, id);
+                self.clients.account(*socket)
+            }
             _ => None,
         };
         let client = account.unwrap_or_else(|| self.open_client(now));

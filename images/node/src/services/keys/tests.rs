@@ -148,6 +148,20 @@ fn long_polls_end_with_a_change_a_timeout_or_their_client() {
 }
 
 #[test]
+fn a_write_is_not_waited_for_once_its_client_has_gone() {
+    let mut world = World::with_three_nodes();
+    let client = world.connect();
+    world.kill(4);
+    world.kill(3);
+    assert_eq!(world.send(client, &text("PUT /v1/kv/a", "1")), "");
+    let ended = "coterie_operation_seconds_count{operation=\"PUT /v1/kv/KEY\"} 1";
+    assert!(!world.request("GET", "/metrics").1.contains(ended));
+    world.machine.abort(client);
+    world.pass_ms(10);
+    assert!(world.request("GET", "/metrics").1.contains(ended));
+}
+
+#[test]
 fn pages_list_each_key_once() {
     let mut world = World::start();
     let keys: BTreeSet<_> = (0..300).map(|number| format!("a b/\"{number:0900}")).collect();

@@ -275,8 +275,8 @@ impl Channel {
         true
     }
 
-    /// The frame that was just sent was only an acknowledgement, or the answer to a probe. It gets no answer, so
-    /// silence after it means nothing.
+    /// The frame that was just sent was only an acknowledgement, or the answer to a probe. It gets no answer,
+    /// so silence after it means nothing.
     pub(super) fn expect_no_answer(&mut self) {
         if let Silence::TrafficSince(_) = self.silence {
             self.silence = Silence::Nothing;
