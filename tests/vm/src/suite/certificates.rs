@@ -175,7 +175,8 @@ pub fn after_upgrade(world: &mut World) -> Result<()> {
     let is_trusted = |file: &str| {
         site.expect(&format!("{CURL} --cacert {file} https://127.0.0.1:$HTTP/readyz"), "healthy")
     };
-    cluster.run(&renewal)?;
+    // Release 0.3.0 allows no skew, and its date lags behind the host's just after a start.
+    wait::retry("the certificate is valid", ELECTION_WITHIN, || cluster.run(&renewal))?;
     cluster.run(&["upgrade", "--hold", "--image", IMAGE])?;
     for words in new {
         cluster.fails(words, &["not all members"])?;
