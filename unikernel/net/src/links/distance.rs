@@ -5,7 +5,7 @@
 //! length identifies it, so nodes of release 0.3.0 answer it, too. A healthy LAN sees no pings.
 //!
 //! On a busy host all links are slow, and a ping on each of them would make the host busier. So only a link
-//! that carries many frames pings as often as it likes. The quiet links of a node take turns.
+//! that carries many frames is measured every two seconds. The quiet links of a node take turns.
 
 use alloc::vec;
 
