@@ -53,7 +53,8 @@ pub const PARTS: [Part; 9] = [
     part("containers", 3, containers, "1 node of 256 MiB; one run of each program"),
     part("network", 5, network, "1 node; 64 PINGs in flight on 8 connections; GETs of 256 KiB"),
     part("large", 3, large, "32 nodes; 'up' until all are healthy; idle for 10 s"),
-    part("consensus", 3, consensus, "32 nodes; 9 leaders killed; then 40 single entries"),
+    // On a shared host, the ledger's latency differs by half between two turns of the same image.
+    part("consensus", 5, consensus, "32 nodes; 9 leaders killed; then 40 single entries"),
 ];
 
 const CONNECTIONS: usize = 64;
