@@ -1,11 +1,13 @@
 //! The part of a cluster's description that a backup contains. The rest depends on the host.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use api::cluster::MachineSize;
 use api::description::{Description, Exposure, Http, Reads, Services};
 use launcher::creation::Options;
+use launcher::network::resolver;
 use launcher::settings::{append, tracing};
 use launcher::{Local, ports};
 use serde::{Deserialize, Serialize};
@@ -23,6 +25,8 @@ pub(super) struct Settings {
     reads: Reads,
     trace: Option<String>,
     otlp: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dns: Option<SocketAddrV4>,
     append: String,
     #[serde(default)]
     http: Http,
@@ -41,6 +45,7 @@ impl Settings {
             reads,
             trace,
             otlp,
+            dns,
             append,
             http,
             allowed_ports,
@@ -55,6 +60,7 @@ impl Settings {
             reads,
             trace,
             otlp,
+            dns,
             append,
             http,
             allowed_ports,
@@ -73,6 +79,7 @@ impl Settings {
             http: Some(self.http),
             trace: self.trace.clone().map(tracing::check_sampling).transpose()?,
             otlp: self.otlp.clone().map(tracing::check_collector).transpose()?,
+            dns: self.dns.map(|address| resolver::Server(Some(address))),
             append: Some(append::renumber(&self.append, &self.nodes)),
             ..Options::default()
         })
