@@ -110,6 +110,9 @@ impl FromStr for Schedule {
         if text.len() > TEXT_MAX_BYTES {
             return Err("must have at most 256 characters");
         }
+        if text.contains("TZ=") {
+            return Err("all times are in UTC, so leave out the time zone");
+        }
         let text = NICKNAMES.iter().find(|it| it.0 == text).map_or(text, |it| it.1);
         let mut words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         if words.len() == 5 {
@@ -199,6 +202,7 @@ mod tests {
             ("", "expected MINUTE"),
             ("@reboot", "expected MINUTE"),
             ("* * * * * * *", "expected MINUTE"),
+            ("CRON_TZ=Europe/Berlin 0 0 * * *", "in UTC"),
             ("60 * * * *", "minutes go"),
             ("+1 * * * *", "minutes go"),
             ("1,,2 * * * *", "minutes go"),

@@ -84,7 +84,7 @@ impl Request {
             }
             Action::Remove => {
                 let text = format!(
-                    "the certificate of {name} is no longer renewed; '{}' lists it",
+                    "{name} gets no more certificates; '{}' lists those that the cluster keeps",
                     session.command("certificate")
                 );
                 Outcome::new(session.change("DELETE", &of_host, &[])?, text)
@@ -111,7 +111,10 @@ impl Request {
             Action::Add | Action::Renew | Action::Remove => {
                 match base::Host::parse(subject(self.subject.as_deref(), false)?) {
                     Some(base::Host::Name(name)) => Ok(name),
-                    _ => usage("expected a host name without wildcards, such as shop.example.com"),
+                    _ => usage(
+                        "expected a host name without wildcards, such as shop.example.com; write an \
+                         international name in its form with xn--",
+                    ),
                 }
             }
         }
