@@ -180,6 +180,12 @@ impl State {
         self.certificates.iter().find(|it| it.name == name).map(|it| &**it)
     }
 
+    /// Whether the cluster renews this certificate by itself.
+    pub fn renews(&self, certificate: &OwnCertificate) -> bool {
+        let Acme { account, hosts } = &self.additions.acme;
+        account.is_some() && hosts.iter().any(|host| host.certificate_name() == certificate.name)
+    }
+
     /// When to order the certificate of a host, in seconds since 1970. One that was deleted is due at once.
     pub fn order_due(&self, host: &AcmeHost) -> u64 {
         if host.failures == 0 && self.certificate_of(host).is_none() { 0 } else { host.due }

@@ -204,13 +204,10 @@ impl Doctor<'_> {
             if status["certificates"] == 0 { Value::Null } else { self.page("/v1/certificates")? };
         for certificate in certificates.as_array().into_iter().flatten() {
             let name = certificate["name"].as_str().unwrap_or_default();
-            // The cluster renews those from ACME itself, and later.
-            let (days_min, fix) = match name.starts_with("acme-") {
-                true => (DAYS_LEFT_MIN / 4, "acme".into()),
-                false => (DAYS_LEFT_MIN, format!("certificate set {name} FILE")),
-            };
-            if let Some(days) = certificate["days_left"].as_u64().filter(|days| *days < days_min) {
-                let fix = self.cluster.command(&fix);
+            // The nodes renew those from ACME, and warn if they do not.
+            let days = certificate["days_left"].as_u64().filter(|_| !name.starts_with("acme-"));
+            if let Some(days) = days.filter(|days| *days < DAYS_LEFT_MIN) {
+                let fix = self.cluster.command(&format!("certificate set {name} FILE"));
                 found.push(
                     warning(format!("the certificate '{name}' has {days} days left")).with_fix(fix),
                 );

@@ -66,7 +66,8 @@ fn warnings(view: &View<'_>) -> Option<Value> {
         let days = seconds_left.map(|seconds| seconds / SECONDS_PER_DAY);
         let when =
             days.map_or("has expired".into(), |days| alloc::format!("expires in {days} days"));
-        if days < Some(EXPIRY_WARNING_DAYS) {
+        // A renewal that fails has a warning of its own.
+        if days < Some(EXPIRY_WARNING_DAYS) && !view.security.renews(certificate) {
             texts.push(alloc::format!(
                 "the certificate '{name}' {when}: replace it with 'coterie certificate set'"
             ));

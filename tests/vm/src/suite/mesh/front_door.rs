@@ -81,7 +81,7 @@ pub fn serves(world: &mut World) -> Result<()> {
     visit("http://127.0.0.1/v1/mesh", &["|000"])
 }
 
-/// A certificate is issued, renewed by another leader, and still there after a restart of all nodes.
+/// A certificate is issued. It is renewed by another leader, after a restart, and after a restore.
 pub fn certificates(world: &mut World) -> Result<()> {
     let names = start_name_server()?;
     let cluster = world.boot(&["--secure", "--dns", &names])?;
@@ -124,7 +124,38 @@ pub fn certificates(world: &mut World) -> Result<()> {
     cluster.up(&[])?;
     wait::retry("the stored certificate is shown", ELECTION_WITHIN, is_served)?;
     is_renewed().context("by its date, after a restart")?;
-    cluster.prints(&["audit-trail"], &["add ACME host shop.test", "set certificate acme-shop-test"])
+    cluster
+        .prints(&["audit-trail"], &["add ACME host shop.test", "set certificate acme-shop-test"])?;
+    let restored = restore(world, &cluster, &names)?;
+    restored.prints(&["acme", "renew", SHOP], &["has a certificate"])?;
+    wait::retry("the restored cluster shows it", ELECTION_WITHIN, is_served)?;
+    expiry_is_reported_once_renewals_end(&restored)
+}
+
+/// Replaces the cluster with one from its backup, which has the same front door and DNS server.
+fn restore(world: &mut World, old: &Cluster, name_server: &str) -> Result<Cluster> {
+    let file = world.folder.join("backup").to_string_lossy().into_owned();
+    old.run(&["backup", &file])?;
+    old.run(&["down"])?;
+    let new = world.cluster()?;
+    new.run(&["restore", &file, "--port-base", &new.port_base.to_string()])?;
+    let description = fs::read_to_string(new.folder().join("cluster.json"))?;
+    ensure!(description.contains(name_server), "the DNS server is not in {description}");
+    Ok(new)
+}
+
+/// However short a certificate's life is, nobody has to replace it while the cluster renews it.
+fn expiry_is_reported_once_renewals_end(cluster: &Cluster) -> Result<()> {
+    let reports = || {
+        let outputs = ["status", "doctor"].map(|command| cluster.command(&[command]).output());
+        outputs.into_iter().map(|it| anyhow::Ok(program::text(&it?))).collect::<Result<String>>()
+    };
+    let text = reports()?;
+    ensure!(!text.contains("the certificate 'acme-"), "{text}");
+    cluster.run(&["acme", "remove", SHOP])?;
+    let text = reports()?;
+    ensure!(text.contains("the certificate 'acme-"), "{text}");
+    Ok(())
 }
 
 /// An operator sees why there is no certificate. Leaves the account and `shop.test` in place.
