@@ -68,8 +68,8 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         "instructions of 3 nodes of 64 MiB together; the smallest of {boots} boots, until {SETTLING:?} \
          after the election; the median of {idle_windows} idle windows of {IDLE_WINDOW:?}; the 25th \
          percentile for writes and the 5th for reads, of {groups} groups at the leader, each of {GROUP} \
-         SETs, GETs or puts of 16 bytes, or of one SET of 5 KB, ledger entry, or GET of 1 KiB through the \
-         mesh; the largest heap of a node"
+         SETs, traced SETs, GETs, puts or ledger entries of 16 bytes, or of one SET of 5 KB, ledger entry, \
+         or GET of 1 KiB through the mesh; the largest heap of a node"
     );
     figures.condition("counts", conditions);
     let mut of_boots = Vec::new();
@@ -178,7 +178,9 @@ fn of_requests(meter: &mut Meter, groups: usize, backend: u16) -> Result<Vec<Cou
     let keys: Vec<_> = (0..GROUP).map(|number| format!("key:{number:02}")).collect();
     let (short, long) = ("v".repeat(16), "v".repeat(5_000));
     let (mut sets, mut gets, mut puts) = (redis::pipe(), redis::pipe(), Vec::new());
+    let mut appends = redis::pipe();
     for key in &keys {
+        appends.cmd("LEDGER.APPEND").arg(&short);
         sets.set(key, &short);
         gets.get(key);
         puts.push(Request::put(key.as_bytes(), short.as_bytes()));
@@ -195,6 +197,9 @@ fn of_requests(meter: &mut Meter, groups: usize, backend: u16) -> Result<Vec<Cou
     count("instructions_per_ledger_entry", 1, WRITE, &mut || {
         resp::append(redis, &short).map(drop)
     })?;
+    count("instructions_per_batched_entry", GROUP, WRITE, &mut || Ok(appends.exec(redis)?))?;
+    cluster.shell(leader, "trace sampling 100%")?;
+    count("instructions_per_traced_set", GROUP, WRITE, &mut || Ok(sets.exec(redis)?))?;
     Ok(counts)
 }
 
