@@ -61,9 +61,11 @@ pub(crate) struct Vouching {
 }
 
 impl BftNode {
-    /// How long the first decision of a bundle waits for further ones.
+    /// How long the first decision of a bundle waits for further ones. Each of them may be late by the
+    /// allowance. With a fixed time, slow decisions would make bundles smaller, and so become slower still.
     fn bundle_timeout(&self) -> Duration {
-        Duration::from_nanos(self.config.progress_timeout.as_nanos() / 2)
+        let usual = Duration::from_nanos(self.config.progress_timeout.as_nanos() / 2);
+        usual + self.allowance().times(limits::BFT_VOUCHED_EVERY - 1)
     }
 
     /// Holds a new decision or checkpoint back for those of `others` that need not verify it. Returns the

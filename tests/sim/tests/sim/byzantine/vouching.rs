@@ -53,6 +53,42 @@ fn a_primary_whose_timers_are_late_waits_for_full_bundles() {
     assert!(calm >= 480 && late <= 400, "{calm} and {late} checks");
 }
 
+/// Smaller bundles would make a busy host busier, and the next decisions slower still.
+#[test]
+fn bundles_stay_full_when_a_busy_host_takes_longer_for_each_decision() {
+    for (gap_ms, delay_ms) in [(300, 100), (600, 200), (1_000, 500)] {
+        let mut cluster = large(32, true);
+        for _ in 0..32 {
+            let now = cluster.now;
+            for node in cluster.copies.iter_mut().filter_map(|copy| copy.node.as_mut()) {
+                node.note_delay(Duration::from_millis(delay_ms), now);
+            }
+            cluster.submit(1);
+            cluster.run(Duration::from_millis(gap_ms));
+        }
+        cluster.expect_everything(Duration::from_secs(2));
+        let checks = cluster.verified() / 32;
+        assert!(checks <= 400, "{checks} checks for decisions that are {gap_ms} ms apart");
+        assert!(cluster.statuses().all(|it| it.view.0 == 0));
+    }
+}
+
+/// The other replicas do not share its patience, and fetch what it holds back.
+#[test]
+fn a_primary_that_alone_is_late_keeps_its_view_and_nobody_behind() {
+    let mut cluster = large(32, true);
+    for _ in 0..12 {
+        let now = cluster.now;
+        cluster.copies[0].node.as_mut().unwrap().note_delay(Duration::from_millis(500), now);
+        cluster.submit(1);
+        cluster.run(Duration::from_secs(1));
+        let newest = cluster.node(1).executed().0;
+        assert!((0..32).all(|at| cluster.node(at).executed().0 + 3 >= newest));
+    }
+    cluster.expect_everything(Duration::from_secs(2));
+    assert!(cluster.statuses().all(|it| it.view.0 == 0));
+}
+
 /// If all verified its certificate, every 32nd client would wait for 620 further checks.
 #[test]
 fn a_checkpoint_of_32_replicas_is_vouched_for() {
