@@ -179,9 +179,13 @@ fn consensus(image: &Path) -> Result<Vec<Sample>> {
     let cluster = machines::boot(NAME, &options(image, 32))?;
     machines::wait_until_healthy(&cluster)?;
     let failovers = machines::failovers(&cluster, 9)?;
+    let spans = bft::spans(&cluster, [2, 3, 4], 40)?;
+    let verified = cluster.total("coterie_bft_verified_total")?;
+    let entries = cluster.sample::<f64>(2, "coterie_bft_executed")?;
     Ok(vec![
         ("election_32_p50_ms", "ms", median(&failovers.elections_ms)),
         ("failover_32_p50_ms", "ms", median(&failovers.spans_ms)),
-        ("ledger_32_p50_ms", "ms", median(&bft::spans(&cluster, [2, 3, 4], 40)?)),
+        ("ledger_32_p50_ms", "ms", median(&spans)),
+        ("ledger_32_checks_per_entry", "", verified / entries),
     ])
 }
