@@ -16,8 +16,6 @@ use crate::{links, overview, report};
 
 /// A nightly backup has failed if the latest is older than this.
 const BACKUP_AGE_MAX_S: u64 = 2 * 24 * 3_600;
-/// A certificate with fewer days left is due for renewal.
-const DAYS_LEFT_MIN: u64 = 21;
 
 /// How serious a result is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -197,23 +195,9 @@ impl Doctor<'_> {
             ),
         ];
         let due = steps.into_iter().filter(|(is_due, ..)| *is_due);
-        let mut found = Vec::from_iter(
-            due.map(|(_, detail, fix)| warning(detail).with_fix(self.cluster.command(fix))),
-        );
-        let certificates =
-            if status["certificates"] == 0 { Value::Null } else { self.page("/v1/certificates")? };
-        for certificate in certificates.as_array().into_iter().flatten() {
-            let name = certificate["name"].as_str().unwrap_or_default();
-            // The nodes renew those from ACME, and warn if they do not.
-            let days = certificate["days_left"].as_u64().filter(|_| !name.starts_with("acme-"));
-            if let Some(days) = days.filter(|days| *days < DAYS_LEFT_MIN) {
-                let fix = self.cluster.command(&format!("certificate set {name} FILE"));
-                found.push(
-                    warning(format!("the certificate '{name}' has {days} days left")).with_fix(fix),
-                );
-            }
-        }
-        Ok(found)
+        Ok(due
+            .map(|(_, detail, fix)| warning(detail).with_fix(self.cluster.command(fix)))
+            .collect())
     }
 
     fn backup(&self) -> Problems {

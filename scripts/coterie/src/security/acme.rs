@@ -113,7 +113,7 @@ impl Request {
                     Some(base::Host::Name(name)) => Ok(name),
                     _ => usage(
                         "expected a host name without wildcards, such as shop.example.com; write an \
-                         international name in its form with xn--",
+                         international name in Punycode, which starts with xn--",
                     ),
                 }
             }

@@ -220,6 +220,11 @@ impl Cluster {
         self.run(&[&["up", "--port-base", &self.port_base.to_string()], options].concat())
     }
 
+    /// Creates the cluster from a backup, and waits until it serves. Returns the report.
+    pub fn restore(&self, file: &str) -> Result<String> {
+        self.run(&["restore", file, "--port-base", &self.port_base.to_string()])
+    }
+
     /// The options for those sizes of a new cluster that `options` leave open.
     fn small_sizes(&self, options: &[&str]) -> Result<Vec<String>> {
         if self.folder().join(state::DESCRIPTION).exists() {

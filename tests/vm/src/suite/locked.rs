@@ -207,7 +207,7 @@ fn back_up_and_restore(world: &mut World, cluster: &Cluster) -> Result<Cluster> 
     new.fails(&["restore", &changed], &["damaged"])?;
     new.fails(&["restore", &plain], &["signature"])?;
     new.fails(&["restore", &plain, "--key", &key], &["not signed"])?;
-    new.run(&["restore", &file, "--port-base", &new.resp_port(0).to_string()])?;
+    new.restore(&file)?;
     Ok(new)
 }
 

@@ -146,7 +146,7 @@ pub fn outlasts_operations(world: &mut World) -> Result<()> {
     old.run(&["backup", &file])?;
     let lost = put(&old, "k", "lost", 0)?;
     old.run(&["down"])?;
-    new.run(&["restore", &file, "--port-base", &new.port_base.to_string()])?;
+    new.restore(&file)?;
     expect_everywhere(&new, 2, "k", "last")?;
     let resumed = watch(&new, 2, &lost)?.lines().nth(1).context("the watch has ended")??;
     ensure!(resumed.contains("compact_revision"), "{resumed}");

@@ -75,7 +75,7 @@ fn restore(world: &mut World, old: &Cluster, expected: &mut Expected) -> Result<
     old.run(&["backup", &file])?;
     old.run(&["down", "--wipe"])?;
     let new = world.cluster()?;
-    let report = new.run(&["restore", &file, "--port-base", &new.port_base.to_string()])?;
+    let report = new.restore(&file)?;
     ensure!(report.contains("restored and verified"), "{report}");
     expected.check_after(Operation::Restore, Local(&new))?;
     Ok(new)

@@ -138,7 +138,7 @@ fn restore(world: &mut World, old: &Cluster, name_server: &str) -> Result<Cluste
     old.run(&["backup", &file])?;
     old.run(&["down"])?;
     let new = world.cluster()?;
-    new.run(&["restore", &file, "--port-base", &new.port_base.to_string()])?;
+    new.restore(&file)?;
     let description = fs::read_to_string(new.folder().join("cluster.json"))?;
     ensure!(description.contains(name_server), "the DNS server is not in {description}");
     Ok(new)
@@ -148,13 +148,14 @@ fn restore(world: &mut World, old: &Cluster, name_server: &str) -> Result<Cluste
 fn expiry_is_reported_once_renewals_end(cluster: &Cluster) -> Result<()> {
     let reports = || {
         let outputs = ["status", "doctor"].map(|command| cluster.command(&[command]).output());
-        outputs.into_iter().map(|it| anyhow::Ok(program::text(&it?))).collect::<Result<String>>()
+        outputs.into_iter().map(|it| anyhow::Ok(program::text(&it?))).collect::<Result<Vec<_>>>()
     };
-    let text = reports()?;
-    ensure!(!text.contains("the certificate 'acme-"), "{text}");
+    let warns = |text: &String| text.contains("the certificate 'acme-");
+    let texts = reports()?;
+    ensure!(!texts.iter().any(warns), "{texts:?}");
     cluster.run(&["acme", "remove", SHOP])?;
-    let text = reports()?;
-    ensure!(text.contains("the certificate 'acme-"), "{text}");
+    let texts = reports()?;
+    ensure!(texts.iter().all(warns), "{texts:?}");
     Ok(())
 }
 
