@@ -119,8 +119,10 @@ pub fn like_firecracker(world: &mut World) -> Result<()> {
 pub fn like_cloud_hypervisor(world: &mut World) -> Result<()> {
     let cluster = world.cluster()?;
     write_keys(&Lone::prepare(&cluster)?)?;
-    // A device that does not fit below 4 GiB makes the firmware move all 64-bit BARs.
-    let options = "-m 4096 -device pci-testdev,membar=4G -initrd keys";
+    // A device that does not fit below 4 GiB makes the firmware move all 64-bit BARs. Shared memory has small
+    // pages, as with local machines: a host may take longer than an election to provide 4 GiB of huge ones.
+    let options = "-m 4096 -object memory-backend-memfd,id=m,size=4096M,share=on -M memory-backend=m \
+                   -device pci-testdev,membar=4G -initrd keys";
     let model = Model { options, devices: ",iommu_platform=on", disk: LARGE_SECTORS, ..Q35 };
     let machine = Lone::start(&cluster, model)?;
     machine.expect_start(1)?;
