@@ -64,6 +64,12 @@ impl Patience {
         self.failed[work as usize] = None;
     }
 
+    /// Records that a request of this kind has succeeded after it was abandoned. Those behind it go on
+    /// waiting, but its failure still counts.
+    pub fn note_late_progress(&mut self, work: Work, now: Instant) {
+        self.progressed[work as usize] = Some(now);
+    }
+
     /// The node is working through committed entries, which its writes and reads have to wait for.
     pub fn note_backlog(&mut self, now: Instant) {
         self.note_progress(Work::Write, now);

@@ -6,7 +6,7 @@ use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
 use bytes::Bytes;
 use sessions::{
     Config, Coordinator, Draft, Ended, Entry, Output, Proposal, ProposalError, Reply, Requester,
-    Sessions, Ticket, Verdict, WriteError,
+    Sessions, Ticket, Verdict, Work, WriteError,
 };
 
 const STREAM: u64 = 7;
@@ -187,4 +187,28 @@ fn a_read_waits_until_its_index_is_applied() {
         tickets
     });
     assert_eq!(released, [vec![], vec![ticket]]);
+}
+
+/// Otherwise every further try of a client would time out behind its previous one.
+#[test]
+fn a_write_waits_behind_an_abandoned_one_that_is_committed_late() {
+    let (mut leader, _, _) = nodes();
+    let at = Instant::from_millis;
+    leader.add(1, at(1_000));
+    let (first, _) = leader.drain(at(1_000));
+    leader.drain(at(4_000));
+    assert_eq!(leader.done, [(1, Err(WriteError::Unknown))]);
+    leader.add(2, at(4_000));
+    let (second, _) = leader.drain(at(4_000));
+
+    // The disk takes two seconds for each entry.
+    leader.apply(&first[0].0, at(5_500));
+    assert_eq!(
+        leader.coordinator.patience().failed(Work::Write),
+        Some(at(4_000)),
+        "the warning stays"
+    );
+    leader.drain(at(7_000));
+    leader.apply(&second[0].0, at(7_500));
+    assert_eq!(leader.done[1..], [(2, Ok(Reply::Integer(3)))]);
 }

@@ -136,7 +136,11 @@ impl Coordinator {
         if !self.is_own(id) {
             return None;
         }
-        let ticket = self.writes.settle(id.sequence, Some((self.patience.round_trip(), now)))?;
+        let applied = Some((self.patience.round_trip(), now));
+        let Some(ticket) = self.writes.settle(id.sequence, applied) else {
+            self.patience.note_late_progress(Work::Write, now);
+            return None;
+        };
         self.patience.note_progress(Work::Write, now);
         self.last_applied = id.sequence;
         self.last_applied_at = now;
