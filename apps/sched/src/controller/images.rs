@@ -30,7 +30,7 @@ pub(super) fn plan(state: &State, prng: &mut Prng, slice: &mut Slice) {
         slice.work += 1 + image.holders.len();
         if state.is_garbage(&digest) {
             slice.push(Step::Collect { digest });
-        } else if !slice.is_full() && !state.is_unused(&digest) {
+        } else if !slice.is_full() {
             plan_copies(state, digest, image, prng, slice);
         }
     }

@@ -53,9 +53,14 @@ pub fn drain(state: &State, key: NodeKey) -> Option<DrainStatus> {
     let mut images = Vec::new();
     for (&digest, image) in state.images() {
         let copies = state.sources(image).filter(stays).count();
+        // A spare image only gets copies where there is room for them.
+        let has_room = |other: &NodeKey| {
+            image.holders.get(other) != Some(&Holding::Held) && state.may_copy(&digest, *other)
+        };
         if image.holders.get(&key) == Some(&Holding::Held)
             && copies < wanted
             && !state.is_garbage(&digest)
+            && (!state.is_unused(&digest) || state.nodes().keys().any(has_room))
         {
             images.push(ScarceImage { digest, copies, wanted });
         }

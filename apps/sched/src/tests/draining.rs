@@ -12,7 +12,7 @@ impl Bench {
         replicas.iter().map(|(id, departure)| format!("{id} {}", departure.unwrap())).collect()
     }
 
-    fn is_drained(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         explain::drain(&self.state, NodeKey(1)).unwrap().is_done()
     }
 }

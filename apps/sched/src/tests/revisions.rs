@@ -141,3 +141,36 @@ fn images_give_way_on_a_disk_that_is_needed_and_are_not_in_backups() {
     bench.state.check_invariants();
     assert_eq!((bench.state.images().len(), bench.previous("web")), (1, vec![3, 2, 1]));
 }
+
+/// Node 1 has the only copy of an image that a previous revision uses. It is drained beside three other nodes.
+fn draining_with_spare_image(others: ResourceRequirement) -> Bench {
+    let mut bench = Bench::usual().keeping_revisions();
+    (1..=2).for_each(|number| _ = bench.deploy_image(number));
+    assert!(bench.state.spare_images().eq([digest(1)]));
+    (2..=4).for_each(|node| _ = bench.join(node, others).unwrap());
+    bench.cordon(1, true);
+    for _ in 0..3 {
+        bench.finish();
+        let images = bench.state.images().iter();
+        let copies =
+            images.flat_map(|(digest, it)| it.holders.keys().map(|node| (node.0, *digest)));
+        for (node, digest) in Vec::from_iter(copies) {
+            bench.report(node, vec![], vec![(digest, true)]).unwrap();
+        }
+    }
+    bench
+}
+
+#[test]
+fn a_drain_takes_the_images_of_previous_revisions_along() {
+    let mut bench = draining_with_spare_image(PLENTY);
+    assert!(bench.is_drained());
+    assert_eq!(bench.state.sources(&bench.state.images()[&digest(1)]).count(), 4);
+    bench.roll_back(None).unwrap();
+}
+
+#[test]
+fn a_drain_does_not_wait_for_an_image_of_a_previous_revision_that_has_no_room() {
+    let small = ResourceRequirement { storage_bytes: SCHED_IMAGE_BLOCK_BYTES, ..PLENTY };
+    assert!(draining_with_spare_image(small).is_drained());
+}
