@@ -1,16 +1,18 @@
 //! What a node needs from the firmware's ACPI tables (ACPI 6.5, chapter 5): its power button, the ways to
-//! power off and to reset, its interrupt controllers, and virtio devices without a bus.
+//! power off and to reset, its processors and interrupt controllers, and virtio devices without a bus.
 //!
 //! There is no interpreter for AML. Hypervisors describe all of this with constants, which a search finds.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 mod power;
+mod processors;
 #[cfg(test)]
 mod tests;
 
 use heapless::Vec;
 pub use power::{Address, Command};
+pub use processors::Processors;
 
 /// The memory of the BIOS, where the root pointer is if no boot loader has its address.
 const BIOS: (u64, usize) = (0xe_0000, 0x2_0000);
@@ -55,6 +57,8 @@ pub struct Tables {
     pub soft_off: Vec<Command, 2>,
     /// What resets the machine.
     pub reset: Option<Command>,
+    /// The processors, including the one that boots.
+    pub processors: Processors,
     /// The interrupt controllers.
     pub io_apics: Vec<IoApic, 8>,
     /// The virtio-mmio devices.
@@ -100,9 +104,13 @@ impl Tables {
     pub fn read<'a>(root: Option<u64>, memory: impl Fn(u64, usize) -> Option<&'a [u8]>) -> Tables {
         let mut tables = Tables::default();
         let memory = Memory(memory);
-        let Some(listed) = memory.listed_tables(root) else { return tables };
+        let listed = memory.listed_tables(root).unwrap_or_default();
         let find = |name| listed.iter().find_map(|address| memory.table(*address, name));
         let (fixed, interrupts) = (find(b"FACP").unwrap_or(&[]), find(b"APIC").unwrap_or(&[]));
+        tables.processors = processors::in_madt(entries(interrupts));
+        if tables.processors.is_empty() {
+            tables.processors = processors::in_mp_table(&memory).unwrap_or_default();
+        }
         tables.io_apics = entries(interrupts).filter_map(io_apic).take(8).collect();
         let flags = u32_at(fixed, fadt::FLAGS).unwrap_or(0);
         let is_reduced = flags & fadt::HARDWARE_REDUCED != 0;

@@ -57,6 +57,45 @@ fn a_pc_has_a_button() {
 }
 
 #[test]
+fn enabled_processors_are_listed_once() {
+    let local = |id, flags| vec![0, 8, 0, id, flags, 0, 0, 0];
+    let wide = |id: u32| [&[9, 16, 0, 0][..], &id.to_le_bytes(), &[1, 0, 0, 0], &[0; 4]].concat();
+    let list =
+        [local(0, 1), local(4, 1), local(5, 0), local(6, 2), local(255, 1), wide(4), wide(9)];
+    let memory = machine(&[(b"APIC", [vec![0; 8], list.concat(), wide(0x107)].concat())]);
+    assert_eq!(read(&memory, None).processors, [0, 4, 9]);
+    let crowd = (0..2_000).flat_map(|id| wide(id % 700));
+    let memory = machine(&[(b"APIC", [0; 8].into_iter().chain(crowd).collect())]);
+    assert_eq!(read(&memory, None).processors.len(), 255);
+}
+
+#[test]
+fn without_acpi_the_mp_table_has_the_processors() {
+    const TABLE: usize = 0x9_fc10;
+    let sum = |bytes: &[u8]| bytes.iter().fold(0_u8, |sum, byte| sum.wrapping_sub(*byte));
+    let processor = |id, flags| [&[0, id, 0x14, flags][..], &[0; 16]].concat();
+    let buses = vec![1; 24];
+    let mut table =
+        [vec![0; 44], processor(0, 3), processor(1, 0), processor(2, 1), buses].concat();
+    let length = table.len() as u8;
+    table[..5].copy_from_slice(&[b'P', b'C', b'M', b'P', length]);
+    table[7] = sum(&table);
+    let mut pointer = [&b"_MP_"[..], &(TABLE as u32).to_le_bytes(), &[0; 8]].concat();
+    pointer[10] = sum(&pointer);
+    for place in [0x9_fc00, 0xf_5a00] {
+        let mut memory = vec![0; 1 << 20];
+        memory[place..][..16].copy_from_slice(&pointer);
+        memory[TABLE..][..table.len()].copy_from_slice(&table);
+        assert_eq!(read(&memory, None).processors, [0, 2]);
+        for damaged in (place..place + 16).chain(TABLE..TABLE + table.len()) {
+            memory[damaged] ^= 1;
+            assert_eq!(read(&memory, None).processors, [], "{damaged:#x}");
+            memory[damaged] ^= 1;
+        }
+    }
+}
+
+#[test]
 fn a_damaged_table_is_left_out() {
     for address in [ROOT + 9, 40, 0x1000 + fadt::PM1A_EVENTS] {
         let mut memory = pc();

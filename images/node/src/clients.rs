@@ -7,6 +7,7 @@ mod admission;
 mod encryption;
 mod etcd;
 mod failures;
+mod handshakes;
 mod http;
 mod identities;
 mod insecure;
@@ -37,6 +38,7 @@ use crate::settings::Settings;
 use crate::statistics::ClientCounts;
 use crate::web::Gate;
 pub(crate) use admission::Shortage;
+pub(crate) use handshakes::HandshakeJob;
 use protocol::{Connection, Context, NodeContext, Protocols};
 use stacks::{create_stacks, discard_input, stack_mut};
 
@@ -227,6 +229,9 @@ impl Clients {
         self.poll_stacks(kv, coordinator, now);
         if self.protocols.http.take_due_review(now) {
             self.end_silent_clients(now);
+        }
+        if !self.encryption.handshakes.returned.is_empty() {
+            self.resume_handshakes(kv, now);
         }
         if self.session_bytes() > 0 || self.encryption.poll_timeout().is_some() {
             self.review_sessions(now);

@@ -19,6 +19,8 @@ use crate::settings::Settings;
 /// The resources of the machine.
 #[derive(Debug)]
 pub struct Hardware {
+    /// The number of processors that run, of which all but the first take [jobs](crate::Output::Job).
+    pub processors: usize,
     /// Frame buffers.
     pub packets: Pool,
     /// Disk buffers.
@@ -56,6 +58,7 @@ impl Hardware {
     /// A machine without devices, keys or partitions for services, for tests and tools.
     pub fn simulated(packets: Pool, disk_sectors: u64, memory_bytes: usize) -> Hardware {
         Hardware {
+            processors: 1,
             packets,
             blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
             disk_sectors,
@@ -131,6 +134,7 @@ impl Hardware {
                 region: settings.region.as_ref(),
                 zone: settings.zone.as_ref(),
                 offer: &settings.offer,
+                processors: self.processors,
                 tracing: &settings.tracing,
                 outside: settings.outside.map(|it| it.address.into()),
                 resolvers: &settings.resolvers,

@@ -5,12 +5,12 @@ mod store;
 
 use alloc::string::String;
 
+use replica::health::State;
 use service::Nic;
 use telemetry::{Format, Page, Seconds};
 use traffic::views::{CLASS_FIGURES, FIGURES, NICS, drops};
 use wire::FrameError;
 
-use crate::health::State;
 use crate::reports::cluster;
 use crate::reports::memory;
 use crate::view::View;
@@ -54,6 +54,7 @@ fn node(page: &mut Page, view: &View<'_>) {
         "Time in which the event loop has worked.",
         Seconds(view.traffic.busy.as_nanos()),
     );
+    processors(page, view);
     page.gauge("coterie_heap_bytes", "Heap memory in use.", view.machine.heap_bytes);
     let help = "Heap size.";
     page.gauge("coterie_heap_capacity_bytes", help, view.machine.heap_capacity_bytes);
@@ -66,6 +67,20 @@ fn node(page: &mut Page, view: &View<'_>) {
     page.metric("coterie_interrupts_total", "counter", "Interrupts handled.");
     page.sample("coterie_interrupts_total", "source=\"device\"", view.machine.device_interrupts);
     page.sample("coterie_interrupts_total", "source=\"timer\"", view.machine.timer_interrupts);
+}
+
+fn processors(page: &mut Page, view: &View<'_>) {
+    let workers = || view.workers.all();
+    page.gauge("coterie_processors", "Processors that the node uses.", 1 + workers().count());
+    let busy = workers().map(|(number, worker)| (number, worker.busy));
+    let busy = [(0, view.traffic.busy)].into_iter().chain(busy);
+    let help = "Time in which each processor has worked.";
+    page.metric("coterie_processor_busy_seconds_total", "counter", help)
+        .by("processor", busy.map(|(number, time)| (number, Seconds(time.as_nanos()))));
+    let jobs = workers().map(|(number, worker)| (number, worker.jobs));
+    let help = "Jobs that each processor has run as a worker.";
+    page.metric("coterie_processor_jobs_total", "counter", help)
+        .by("processor", [(0, 0)].into_iter().chain(jobs));
 }
 
 fn disk(page: &mut Page, view: &View<'_>) {

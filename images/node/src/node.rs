@@ -9,6 +9,7 @@ use kv::KvService;
 use kv::service::ClientId;
 use pool::Frame;
 use replica::admission::AdmissionState;
+use replica::health::Monitor;
 use replica::{ReplicatedLog, SnapshotCounts};
 use service::{Nic, RequestId, Service};
 use sessions::Timekeeper;
@@ -18,12 +19,12 @@ use telemetry::{LogBuffer, Probe};
 use traffic::Traffic;
 
 use crate::clients::Clients;
-use crate::health::Monitor;
 use crate::output::Output;
 use crate::services::Services;
 use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, State};
 use crate::statistics::MachineReport;
+use crate::workers::Workers;
 
 mod administration;
 mod applying;
@@ -89,6 +90,7 @@ pub struct Node {
     services: Services,
     /// The services that wait for a slice, by the code of their [`wire::ServiceId`].
     slices: VecDeque<u8>,
+    workers: Workers,
     /// Pending requests to the services.
     waiting: Waiting,
     held: Held,

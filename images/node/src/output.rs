@@ -1,11 +1,12 @@
 //! The outputs of a node.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use block::BlockRequest;
 use kv::Reply;
 use pool::Frame;
-use service::{Nic, Stop};
+use service::{Job, Nic, Stop};
 
 /// ID of a request made with [`crate::Node::execute`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -18,6 +19,9 @@ pub enum Output {
     Transmit(Nic, Frame),
     /// Submit a request to the disk.
     Disk(BlockRequest),
+    /// Run a job on the processor with this number, and return it with [`crate::Node::handle_job`]. That
+    /// processor is not the first, and has no other job.
+    Job(usize, Box<dyn Job>),
     /// Write to the console.
     Console(Vec<u8>),
     /// The reply to a request made with [`crate::Node::execute`].

@@ -63,6 +63,8 @@ pub struct Settings {
     pub path: Option<ZeroCopyPath>,
     /// Number of descriptors in each ring of the cluster NIC, if the NIC supports that.
     pub ring_size: u16,
+    /// The most processors that the node uses.
+    pub processors_max: usize,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.

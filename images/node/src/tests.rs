@@ -7,6 +7,7 @@ mod failover;
 mod founding;
 mod front_door;
 mod group;
+mod health;
 mod mesh;
 mod mesh_names;
 mod pacing;

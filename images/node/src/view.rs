@@ -9,18 +9,19 @@ use net::links::Links;
 use pool::Pool;
 use raft::RaftNode;
 use replica::admission::Admission;
+use replica::health::Health;
 use replica::members::Members;
 use replica::{SnapshotCounts, Snapshots};
 use store::Store;
 use telemetry::LogBuffer;
 use traffic::Traffic;
 
-use crate::health::Health;
 use crate::memory::MemoryPlan;
 use crate::services::Services;
 use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
+use crate::workers::Workers;
 
 /// A view of the node's state for reports.
 pub(crate) struct View<'a> {
@@ -46,6 +47,7 @@ pub(crate) struct View<'a> {
     pub(crate) snapshot_activity: &'a Snapshots,
     pub(crate) messages_refused: u64,
     pub(crate) machine: MachineReport,
+    pub(crate) workers: &'a Workers,
     pub(crate) memory: &'a MemoryPlan,
     pub(crate) now: Instant,
     /// The other nodes and this one, each with the URL of its console.

@@ -12,10 +12,10 @@ use alloc::vec::Vec;
 
 use acl::{Area, Caller, Permission, Refusal};
 use net::http::{BodyRule, Request, Response};
+use replica::health::{Health, State};
 use service::{Capability, Definition, Route};
 use telemetry::{HTTP, ROUTINE_HTTP};
 
-use crate::health::{Health, State};
 use crate::metrics;
 use crate::services::{Admitted, SERVICES};
 use crate::view::View;

@@ -10,6 +10,7 @@ extern crate alloc;
 pub mod admission;
 mod budget;
 mod config;
+pub mod health;
 pub mod members;
 mod raft_trace;
 mod replica;

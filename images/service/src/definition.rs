@@ -116,6 +116,8 @@ pub enum Capability {
     /// Show and export the node's telemetry. The service's requests get no spans, which would displace
     /// others. With a collector, the service's deadline may change without any input.
     Telemetry,
+    /// Lend [jobs](crate::Job) to the node's further processors.
+    Workers,
 }
 
 /// A memory budget of the node. Names are those of components in `node memory`.

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kvproto::Command;
 
 use crate::{
-    AnyCall, Call, Capability, MachineEffect, MemoryEffect, NetworkEffect, RequestId, Response,
-    SecretsEffect, SigningEffect, Ticket,
+    AnyCall, Call, Capability, Job, MachineEffect, MemoryEffect, NetworkEffect, RequestId,
+    Response, SecretsEffect, SigningEffect, Ticket,
 };
 
 /// An action that a service asks its node for. An effect with a [`Ticket`] has an [`crate::Outcome`].
@@ -59,6 +59,9 @@ pub enum Effect {
     /// Cause one [`Event::Slice`](crate::Event::Slice) when the node has done its own work. The service must
     /// not ask again until then.
     Slice,
+    /// Lend a job to a worker, until [`Event::Workers`](crate::Event::Workers) returns it. A service may do
+    /// so once in each slice that has [free workers](crate::Slice::free_workers).
+    Workers(Box<dyn Job>),
 }
 
 impl Effect {
@@ -87,6 +90,7 @@ impl Effect {
             Effect::Secrets(_) => Some(Capability::Secrets),
             Effect::Signing(_) => Some(Capability::Signing),
             Effect::Slice => Some(Capability::Slice),
+            Effect::Workers(_) => Some(Capability::Workers),
         }
     }
 }

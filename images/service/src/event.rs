@@ -1,5 +1,6 @@
 //! What a node tells its services.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -8,7 +9,8 @@ use block::BlockCompletion;
 use bytes::Bytes;
 
 use crate::{
-    AnyCall, Capability, MemoryEvent, NetworkEvent, RequestId, SecretsEvent, SigningEvent, Slice,
+    AnyCall, Capability, Job, MemoryEvent, NetworkEvent, RequestId, SecretsEvent, SigningEvent,
+    Slice,
 };
 
 /// The committed membership of the cluster.
@@ -69,6 +71,8 @@ pub enum Event<'a> {
     Signing(SigningEvent),
     /// The service may do background work, after [`Effect::Slice`](crate::Effect::Slice).
     Slice(Slice<'a>),
+    /// A worker has run this job of the service.
+    Workers(Box<dyn Job>),
 }
 
 impl Event<'_> {
@@ -94,6 +98,7 @@ impl Event<'_> {
             Event::Secrets(_) => Some(Capability::Secrets),
             Event::Signing(_) => Some(Capability::Signing),
             Event::Slice(_) => Some(Capability::Slice),
+            Event::Workers(_) => Some(Capability::Workers),
         }
     }
 }

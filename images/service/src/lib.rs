@@ -18,6 +18,7 @@ mod definition;
 mod effect;
 mod event;
 mod identity;
+mod job;
 mod local;
 mod offer;
 mod outcome;
@@ -48,6 +49,7 @@ pub use definition::{Account, Capability, Definition, DiskLayout, VolumeDefiniti
 pub use effect::{Delivery, Effect, Owner};
 pub use event::{Event, Membership};
 pub use identity::{Identity, IdentityError};
+pub use job::Job;
 pub use local::LocalStreams;
 pub use net::host::Datagram;
 pub use offer::{Labels, Offer};

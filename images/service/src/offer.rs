@@ -12,8 +12,8 @@ pub type Labels = Vec<(Name, Name)>;
 /// What the operator says about a node. Its memory and its disk space are measured.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Offer {
-    /// Thousandths of a processor.
-    pub cpu_millis: u64,
+    /// Thousandths of a processor, unless the node offers all that it uses.
+    pub cpu_millis: Option<u64>,
     /// Network traffic.
     pub bandwidth_bytes_per_second: u64,
     /// The number of GPUs that the node pretends to have.
@@ -24,11 +24,11 @@ pub struct Offer {
     pub labels: Vec<(Name, Name)>,
 }
 
-/// One processor, and about a gigabit per second.
+/// All processors, and about a gigabit per second.
 impl Default for Offer {
     fn default() -> Offer {
         Offer {
-            cpu_millis: 1_000,
+            cpu_millis: None,
             bandwidth_bytes_per_second: 128 << 20,
             gpus: 0,
             gpu_model: None,
@@ -63,7 +63,7 @@ impl Offer {
             let (key, value) = pair.split_once(':').filter(|(key, _)| !seen.contains(key))?;
             let number = |min, max| value.parse().ok().filter(|it| (min..=max).contains(it));
             match key {
-                "cpu" => offer.cpu_millis = number(1, SCHED_AMOUNT_MAX)?,
+                "cpu" => offer.cpu_millis = Some(number(1, SCHED_AMOUNT_MAX)?),
                 "bandwidth" => {
                     let rate = Unit::BYTES_PER_SECOND.parse(value).ok();
                     offer.bandwidth_bytes_per_second =

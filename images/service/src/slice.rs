@@ -14,6 +14,8 @@ pub struct Slice<'a> {
     pub min: Duration,
     /// The slice ends after this time.
     pub max: Duration,
+    /// The number of workers that could take a [job](crate::Job) now.
+    pub free_workers: usize,
 }
 
 impl Slice<'_> {

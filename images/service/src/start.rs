@@ -25,6 +25,8 @@ pub struct Start<'a> {
     pub zone: Option<&'a Name>,
     /// The node's resources and labels.
     pub offer: &'a Offer,
+    /// The number of processors that the node uses: the first one, and its workers.
+    pub processors: usize,
     /// The node's settings for sampling and export.
     pub tracing: &'a Tracing,
     /// The node's address on the clients' network, if it has one.

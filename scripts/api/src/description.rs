@@ -177,6 +177,9 @@ pub struct Description {
     pub machine: Machine,
     /// The accelerator.
     pub accel: Accel,
+    /// Processors per node.
+    #[serde(default = "cpus_default")]
+    pub cpus: u16,
     /// Memory per node, in MiB.
     pub memory_mib: u32,
     /// Disk per node, in MiB.
@@ -229,6 +232,10 @@ pub struct Description {
     pub http: Http,
     /// The folder of the disks, if it is not the cluster's.
     pub disk_dir: Option<PathBuf>,
+}
+
+fn cpus_default() -> u16 {
+    1
 }
 
 fn ring_size_default() -> u16 {
@@ -337,6 +344,7 @@ impl Description {
             exposed: BTreeMap::new(),
             machine: Machine::Q35,
             accel: Accel::Tcg,
+            cpus: 1,
             memory_mib: 64,
             disk_mib: 256,
             port_base: 7_100,

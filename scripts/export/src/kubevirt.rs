@@ -154,7 +154,7 @@ fn domain(plan: &Plan, node: &Node) -> anyhow::Result<Value> {
     let container = json!({ "image": check(plan)?, "kernelPath": format!("/boot/{IMAGE}") });
     Ok(json!({
         "machine": { "type": "q35" },
-        "cpu": { "cores": 1, "model": "host-passthrough", "features": features },
+        "cpu": { "cores": plan.cluster.cpus, "model": "host-passthrough", "features": features },
         "memory": { "guest": format!("{}Mi", plan.cluster.memory_mib) },
         "clock": { "utc": {} },
         "firmware": { "kernelBoot": { "container": container, "kernelArgs": node.settings } },

@@ -22,6 +22,7 @@ pub(super) fn files(plan: &Plan, node: &Node) -> anyhow::Result<Vec<File>> {
     let arguments = plan::lines(&words[1..], ", ").join(",\n          ");
     let name = &node.name;
     let host = &node.host.name;
+    let megahertz = 1_000 * u32::from(plan.cluster.cpus);
     let memory = plan.cluster.memory_mib + QEMU_MIB;
     let text = format!(
         r#"job "{name}" {{
@@ -57,7 +58,7 @@ pub(super) fn files(plan: &Plan, node: &Node) -> anyhow::Result<Vec<File>> {
       }}
 
       resources {{
-        cpu    = 1000
+        cpu    = {megahertz}
         memory = {memory}
       }}
     }}

@@ -88,7 +88,6 @@ impl Benchmark {
         check_options(name, args)?;
         let image = match (kind, name) {
             (Host, _) => None,
-            (_, "net" | "rss") if args.smp => Some(Image::Smp),
             (Packets | Interop, _) | (_, "trace") => Some(Image::Generator),
             (Clusters, _) => args.image.is_none().then_some(Image::Release),
         };

@@ -1,6 +1,6 @@
 //! A process that makes any call, and an owner that does anything to it.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::{Duration, Instant};
 use wasi::{
@@ -111,7 +111,7 @@ pub(crate) struct Container {
     pub(crate) history: Vec<String>,
 }
 
-fn program() -> Rc<Program> {
+fn program() -> Arc<Program> {
     let mut binary = testing::puppet_binary();
     wasi::append_files(&mut binary, &[("f", Some(&[7; 5_000])), ("d/f", Some(b"file"))]).unwrap();
     testing::program(&binary)
@@ -123,10 +123,10 @@ fn size(input: &mut Input<'_>) -> u64 {
 
 impl Container {
     pub(crate) fn new(is_restless: bool) -> Container {
-        thread_local!(static PROGRAM: Rc<Program> = program());
+        thread_local!(static PROGRAM: Arc<Program> = program());
         let config =
             Config { arguments: &["a"], listeners: 1, limits: limits(), ..Config::default() };
-        let (program, now) = (PROGRAM.with(Rc::clone), Instant::ORIGIN);
+        let (program, now) = (PROGRAM.with(Arc::clone), Instant::ORIGIN);
         let mut process = Process::new(program, &config, [0; 32], now).unwrap();
         for (name, offset) in NAMES.iter().zip(0..) {
             testing::poke(&mut process, PATHS + 16 * offset, name.as_bytes());

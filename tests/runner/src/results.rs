@@ -13,7 +13,7 @@ use harness::program;
 use crate::selection::{Resource, Test, Tier};
 
 /// Variables that change what a test does. With one of them, its result says nothing about a usual run.
-const OVERRIDES: [&str; 8] = [
+const OVERRIDES: [&str; 9] = [
     "BUSY_SECONDS",
     "CHROMIUM",
     "CONSOLE_FILES",
@@ -21,6 +21,7 @@ const OVERRIDES: [&str; 8] = [
     "REDIS_BENCHMARK_REQUESTS",
     "SILENCE_S",
     "STREAMS",
+    "VM_CPUS",
     "VM_IMAGE",
 ];
 

@@ -69,9 +69,13 @@ impl World {
     /// If it does not start.
     pub fn boot(&mut self, options: &[&str]) -> Result<Cluster> {
         let cluster = self.cluster()?;
-        let image = std::env::var("VM_IMAGE").ok().filter(|_| !options.contains(&"--image"));
-        let image = image.iter().flat_map(|image| ["--image", image]);
-        cluster.up(&Vec::from_iter(options.iter().copied().chain(image)))?;
+        let from_variable = |(option, variable): (&str, &str)| {
+            let value = std::env::var(variable).ok().filter(|_| !options.contains(&option))?;
+            Some([option.to_owned(), value])
+        };
+        let more = [("--image", "VM_IMAGE"), ("--cpus", "VM_CPUS")].map(from_variable);
+        let more = more.iter().flatten().flatten().map(String::as_str);
+        cluster.up(&Vec::from_iter(options.iter().copied().chain(more)))?;
         Ok(cluster)
     }
 }

@@ -29,6 +29,10 @@ counters! {
         OneWayBlocks,
         /// Links that got additional latency.
         SlowLinks,
+        /// Jobs that workers have run.
+        Jobs,
+        /// Workers that stood still with a job.
+        WorkerStalls,
         /// Nodes that were paused.
         Pauses,
         /// Leaders that were paused for longer than an election takes.

@@ -19,6 +19,8 @@ use crate::plan::{Plan, Tuning, node};
 pub const DISK_SECTORS: u64 = 128 * 1024;
 /// The heap size of each machine, which is about that of a real machine with 64 MiB of memory.
 pub(crate) const MEMORY_BYTES: usize = 48 << 20;
+/// The most processors that a machine has beside its first one.
+const WORKERS_MAX: u64 = 3;
 /// Real machines have more buffers. Here, frames are sent immediately, so that few buffers are in use.
 const PACKET_BUFFERS: usize = 64;
 const BLOCK_BUFFERS: usize = 8;
@@ -203,7 +205,8 @@ impl Machine {
             tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
             region: None,
             zone: None,
-            offer: Default::default(),
+            // The same for all numbers of processors, so that a restart does not displace replicas.
+            offer: node::Offer { cpu_millis: Some(1_000), ..Default::default() },
             id: self.id,
             cluster: self.cluster,
             beginning: self.beginning.clone(),
@@ -216,6 +219,7 @@ impl Machine {
             signs: Some(self.ledger.is_some()),
             path: None,
             ring_size: base::limits::RING_SIZE,
+            processors_max: base::limits::PROCESSORS_MAX,
             mtu: Settings::MTU_MAX,
             network: None,
             admission_timeout: self.tuning.admission_timeout,
@@ -227,7 +231,10 @@ impl Machine {
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
         };
+        // Only containers have jobs. A machine may come back with other processors.
+        let workers = self.restores_every.map_or(0, |_| Prng::new(seed ^ 1).below(WORKERS_MAX + 1));
         let hardware = Hardware {
+            processors: 1 + workers as usize,
             volumes: Vec::new(),
             link_key: self
                 .first_start_with_key

@@ -32,8 +32,6 @@ pub const GENERATOR: Resource = Resource {
     build: &["scripts/image --quietly", BUILD_BENCH],
     files: &["target/coterie-pktgen", "target/release/bench", "scripts/bench"],
 };
-pub const SMP: Resource =
-    Resource { build: &["scripts/image --quietly --smp"], files: &["target/coterie-pktgen-smp"] };
 pub const ADVERSARY: Resource = Resource {
     build: &["scripts/image --quietly --adversary"],
     files: &["target/coterie-adversary"],

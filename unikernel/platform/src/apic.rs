@@ -1,5 +1,5 @@
 //! The local APIC: end of interrupt, interprocessor interrupts, and the one-shot timer. The kernel has
-//! enabled it.
+//! enabled that of the first processor.
 
 use core::arch::x86_64::_mm_mfence;
 
@@ -10,7 +10,7 @@ use x86_64::registers::model_specific::Msr;
 use crate::clock::{self, Clock};
 use crate::{calibration, interrupts};
 
-const APIC_BASE: Msr = Msr::new(0x1b);
+const APIC_BASE: u32 = 0x1b;
 const APIC_BASE_X2APIC: u64 = 1 << 10;
 const TSC_DEADLINE: u32 = 0x6e0;
 
@@ -25,9 +25,8 @@ enum Register {
     Id = 0x20,
     TaskPriority = 0x80,
     EndOfInterrupt = 0xb0,
-    #[cfg(feature = "smp")]
+    Spurious = 0xf0,
     CommandLow = 0x300,
-    #[cfg(feature = "smp")]
     CommandHigh = 0x310,
     TimerVector = 0x320,
     TimerInitialCount = 0x380,
@@ -35,24 +34,25 @@ enum Register {
     TimerDivide = 0x3e0,
 }
 
+const SPURIOUS_ENABLED: u32 = 1 << 8;
 const TIMER_TSC_DEADLINE: u32 = 1 << 18;
 const TIMER_MASKED: u32 = 1 << 16;
 const DIVIDE_BY_1: u32 = 0b1011;
 
-/// Bits of the interrupt command register: delivery pending; level assert; all excluding self.
-#[cfg(feature = "smp")]
+/// Bits of the interrupt command register: delivery pending; level assert.
 const COMMAND_PENDING: u32 = 1 << 12;
-#[cfg(feature = "smp")]
 const COMMAND_ASSERT: u32 = 1 << 14;
-#[cfg(feature = "smp")]
-const COMMAND_OTHERS: u32 = 0b11 << 18;
+/// Its delivery modes, other than that for a vector.
+const COMMAND_NMI: u32 = 4 << 8;
+const COMMAND_INIT: u32 = 5 << 8;
+const COMMAND_STARTUP: u32 = 6 << 8;
 
-/// It is read once, because that is an exit to the hypervisor. The kernel has chosen the mode of all
-/// processors.
+/// It is read once, because that is an exit to the hypervisor. The kernel has chosen the mode of the first
+/// processor, and the others follow it.
 fn is_x2apic() -> bool {
     static IS_X2APIC: Once<bool> = Once::new();
     // SAFETY: every x86-64 processor has this register, and ring 0 may read it.
-    *IS_X2APIC.call_once(|| unsafe { APIC_BASE.read() & APIC_BASE_X2APIC != 0 })
+    *IS_X2APIC.call_once(|| unsafe { Msr::new(APIC_BASE).read() & APIC_BASE_X2APIC != 0 })
 }
 
 fn read(register: Register) -> u32 {
@@ -81,6 +81,16 @@ fn write(register: Register, value: u32) {
     }
 }
 
+/// Enables the APIC of a further processor, in the mode of the first one, which has already used its own.
+pub(crate) fn enable() {
+    if is_x2apic() {
+        let mut base = Msr::new(APIC_BASE);
+        // SAFETY: all processors of a machine support the same modes.
+        unsafe { base.write(base.read() | APIC_BASE_X2APIC) };
+    }
+    write(Register::Spurious, SPURIOUS_ENABLED | u32::from(interrupts::VECTOR_SPURIOUS));
+}
+
 /// The APIC ID of this processor.
 pub(crate) fn id() -> u8 {
     let register = read(Register::Id);
@@ -100,19 +110,26 @@ pub(crate) fn end_of_interrupt() {
 }
 
 /// Sends an interrupt to another processor.
-#[cfg(feature = "smp")]
 pub(crate) fn send(apic_id: u8, vector: u8) {
     command(apic_id.into(), COMMAND_ASSERT | u32::from(vector));
 }
 
-/// Sends an interrupt to all other processors.
-#[cfg(feature = "smp")]
-pub(crate) fn send_to_others(vector: u8) {
-    command(0, COMMAND_OTHERS | COMMAND_ASSERT | u32::from(vector));
+/// Sends a non-maskable interrupt to another processor.
+pub(crate) fn send_nmi(apic_id: u8) {
+    command(apic_id.into(), COMMAND_ASSERT | COMMAND_NMI);
+}
+
+/// Resets another processor, which then waits for [`send_startup`].
+pub(crate) fn send_init(apic_id: u8) {
+    command(apic_id.into(), COMMAND_ASSERT | COMMAND_INIT);
+}
+
+/// Starts a processor that waits for it, in real mode at the page with this number. Others ignore it.
+pub(crate) fn send_startup(apic_id: u8, page: u8) {
+    command(apic_id.into(), COMMAND_ASSERT | COMMAND_STARTUP | u32::from(page));
 }
 
 /// Writes the interrupt command register (Intel SDM volume 3, section 11.6.1).
-#[cfg(feature = "smp")]
 fn command(apic_id: u32, low: u32) {
     // What the other processor is to see was written before it is interrupted.
     // SAFETY: the fence has no other effect.
@@ -123,7 +140,7 @@ fn command(apic_id: u32, low: u32) {
         unsafe { msr.write(u64::from(apic_id) << 32 | u64::from(low)) };
         return;
     }
-    // Nobody waits for this processor to answer here, and interrupts are disabled: no other command comes
+    // Nobody waits for this processor to answer here, and no handler sends a command: no other comes
     // between the halves.
     while read(Register::CommandLow) & COMMAND_PENDING != 0 {
         core::hint::spin_loop();
@@ -137,7 +154,6 @@ fn command(apic_id: u32, low: u32) {
 #[derive(Debug)]
 pub(crate) struct Timer {
     kind: Kind,
-    processor: usize,
     /// When it fires; `None` if it is not set.
     fires_at: Option<Instant>,
     /// The number of timer interrupts when it was set.
@@ -169,9 +185,9 @@ pub(crate) fn fire_in(span: Duration) {
 }
 
 impl Timer {
-    /// The timer of this processor, whose number is passed. It is not set yet.
-    pub(crate) fn new(processor: usize) -> Timer {
-        let vector = interrupts::timer_vector(processor);
+    /// The timer of this processor. It is not set yet.
+    pub(crate) fn new() -> Timer {
+        let vector = interrupts::VECTOR_TICK;
         let has_deadline =
             raw_cpuid::CpuId::new().get_feature_info().is_some_and(|info| info.has_tsc_deadline());
         let kind = if has_deadline {
@@ -187,7 +203,7 @@ impl Timer {
             Kind::Countdown { ticks_per_ms }
         };
         KIND.call_once(|| kind);
-        Timer { kind, processor, fires_at: None, ticks: interrupts::ticks(processor) }
+        Timer { kind, fires_at: None, ticks: interrupts::ticks() }
     }
 
     /// Measures its rate.
@@ -202,7 +218,7 @@ impl Timer {
 
     /// Makes the timer fire once, at `deadline` or earlier. It fires early if the deadline is too far away.
     pub(crate) fn fire_by(&mut self, deadline: Instant, clock: &Clock) {
-        let ticks = interrupts::ticks(self.processor);
+        let ticks = interrupts::ticks();
         if self.ticks != ticks {
             self.ticks = ticks;
             self.fires_at = None;

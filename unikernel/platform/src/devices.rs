@@ -106,7 +106,6 @@ fn send_messages(
 
 /// Routes the interrupts of another queue pair of a NIC to another processor. Returns false if the MSI-X
 /// table of the NIC is too small: then the pair cannot be used.
-#[cfg(feature = "smp")]
 pub fn send_pair_to(nic: &mut PciDevice, pair: u16, message: crate::interrupts::Message) -> bool {
     let message = InterruptMessage { address: message.address, data: message.data };
     [2 * pair, 2 * pair + 1].into_iter().all(|queue| {

@@ -11,25 +11,18 @@ use crate::{interrupts, watchdog};
 #[derive(Debug)]
 pub struct Idle {
     clock: Clock,
-    processor: usize,
     timer: Timer,
 }
 
 impl Idle {
-    /// Takes over the timer of the first processor, which must be the current one.
+    /// Takes over the timer of the current processor, on which the value must stay.
     ///
     /// # Panics
     /// If interrupts are enabled.
     pub fn new(clock: Clock) -> Idle {
-        Idle::on(0, clock)
-    }
-
-    /// Takes over the timer of the processor with this number, which must be the current one; the value must
-    /// stay there.
-    pub(crate) fn on(processor: usize, clock: Clock) -> Idle {
         // An interrupt that is handled between the last poll and the halt would not end that.
         assert!(!instructions::interrupts::are_enabled(), "a system call left interrupts enabled");
-        Idle { clock, processor, timer: Timer::new(processor) }
+        Idle { clock, timer: Timer::new() }
     }
 
     /// Halts until a device interrupts, but at most until `deadline`. Returns immediately if that has passed.
@@ -45,9 +38,9 @@ impl Idle {
         if is_watched {
             interrupts::admit_all_when_halted();
         }
-        let heard = interrupts::devices(self.processor);
+        let heard = interrupts::devices();
         while deadline.is_none_or(|deadline| self.clock.now() < deadline)
-            && interrupts::devices(self.processor) == heard
+            && interrupts::devices() == heard
         {
             if let Some(deadline) = deadline {
                 self.timer.fire_by(deadline, &self.clock);

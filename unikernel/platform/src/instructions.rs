@@ -2,7 +2,7 @@
 
 use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u64};
 
-use raw_cpuid::{CpuId, CpuIdReader, Hypervisor};
+use raw_cpuid::{CpuId, Hypervisor};
 use x86_64::registers::control::{Cr4, Cr4Flags};
 use x86_64::registers::xcontrol::{XCr0, XCr0Flags};
 
@@ -10,8 +10,8 @@ use x86_64::registers::xcontrol::{XCr0, XCr0Flags};
 /// cipher does: QEMU's translator computes `crc32` bit by bit, and calls a helper for those of SHA-256.
 pub fn choose() {
     let cpuid = CpuId::new();
-    if cpuid.get_extended_feature_info().is_some_and(|it| it.has_avx2()) && enable_avx(&cpuid) {
-        // SAFETY: the processor has AVX2, and its registers are enabled.
+    if enable_avx2() {
+        // SAFETY: all processors have AVX2, and each enables its registers when it starts.
         unsafe { crypto::enable_avx2() };
     }
     let is_emulated =
@@ -26,11 +26,13 @@ pub fn choose() {
     }
 }
 
-/// Enables the registers of AVX on this processor, if it has them. Nothing needs to save them: there is one
+/// Enables the registers of AVX2 on this processor, if it has them. Nothing needs to save them: there is one
 /// task, and interrupts only arrive while it halts.
-fn enable_avx(cpuid: &CpuId<impl CpuIdReader>) -> bool {
+pub(crate) fn enable_avx2() -> bool {
+    let cpuid = CpuId::new();
     // QEMU's translator hangs a processor that enables XSAVE without XSAVEOPT. Real ones with AVX2 have both.
     let is_possible = cpuid.get_feature_info().is_some_and(|it| it.has_xsave() && it.has_avx())
+        && cpuid.get_extended_feature_info().is_some_and(|it| it.has_avx2())
         && cpuid
             .get_extended_state_info()
             .is_some_and(|it| it.has_xsaveopt() && it.xcr0_supports_avx_256());

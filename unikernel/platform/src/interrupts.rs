@@ -3,17 +3,17 @@
 //! The kernel's interrupt table is copied, and only our vectors and the processor's exceptions are replaced.
 //! An exception is a bug: it is reported, and ends the machine.
 //!
-//! Each processor has its own counters and vectors, so a handler does not have to determine which processor
-//! it runs on.
+//! All processors share the table, and each has its own counters.
 
 use core::fmt::Write;
 use core::sync::atomic::{AtomicU64, Ordering};
 
 use spin::Once;
-use x86_64::structures::idt::{HandlerFunc, InterruptDescriptorTable, InterruptStackFrame};
+use x86_64::structures::idt::{InterruptDescriptorTable, InterruptStackFrame};
 use x86_64::{instructions, set_general_handler};
 
 use crate::power::{self, Exit};
+use crate::processors::{PROCESSORS_MAX, current, failure};
 use crate::screen::Everywhere;
 use crate::{apic, ioapic, trial, watchdog};
 
@@ -27,19 +27,17 @@ const VECTOR_DEVICE_FIRST: u8 = VECTOR_FIRST + 1;
 const DEVICE_VECTORS: u8 = 64;
 /// The vector for configuration changes of all devices.
 const VECTOR_CHANGE: u8 = VECTOR_DEVICE_FIRST + DEVICE_VECTORS;
-/// Maximum number of processors that are used.
-pub const PROCESSORS_MAX: usize = 8;
-/// The vectors of the processors' timers, and those for interrupts from devices and other processors.
-const VECTOR_TICK_FIRST: u8 = 0xd0;
-const VECTOR_CALL_FIRST: u8 = 0xe0;
+/// The vector of each processor's timer.
+pub(crate) const VECTOR_TICK: u8 = 0xd0;
+/// The vector with which devices and other processors wake a processor.
+pub(crate) const VECTOR_CALL: u8 = VECTOR_CHANGE + 1;
 /// The vector of the first processor's timer while the watchdog uses it.
-pub(crate) const VECTOR_WATCHDOG: u8 = VECTOR_CALL_FIRST - 1;
+pub(crate) const VECTOR_WATCHDOG: u8 = VECTOR_TICK + 1;
 /// The kernel's vector for an interrupt that was masked on its way to the processor.
-const VECTOR_SPURIOUS: u8 = 0x7f;
-/// The task priority that masks the vectors of devices, whose upper four bits are not above it.
-const PRIORITY_DEVICES: u8 = VECTOR_CHANGE >> 4;
-const _: () = assert!(PRIORITY_DEVICES < VECTOR_TICK_FIRST >> 4);
-const _: () = assert!(PROCESSORS_MAX <= (VECTOR_WATCHDOG - VECTOR_TICK_FIRST) as usize);
+pub(crate) const VECTOR_SPURIOUS: u8 = 0x7f;
+/// The task priority that masks devices and calls: the upper four bits of their vectors are not above it.
+const PRIORITY_DEVICES: u8 = VECTOR_CALL >> 4;
+const _: () = assert!(PRIORITY_DEVICES < VECTOR_TICK >> 4);
 
 /// The interrupt line of COM1.
 const LINE_COM1: u32 = 4;
@@ -82,6 +80,7 @@ impl Interrupts {
     /// Called once, on the kernel's first task.
     pub unsafe fn install() -> Interrupts {
         instructions::interrupts::disable();
+        current::set(0);
         let table = TABLE.call_once(|| {
             let current = instructions::tables::sidt().base.as_ptr::<InterruptDescriptorTable>();
             // SAFETY: the table that the processor uses now is the kernel's, and complete.
@@ -134,9 +133,8 @@ fn message_to(apic_id: u8, vector: u8) -> Message {
 }
 
 /// The message that interrupts a processor, which devices can send.
-#[cfg(feature = "smp")]
-pub(crate) fn call_message(processor: usize, apic_id: u8) -> Message {
-    message_to(apic_id, call_vector(processor))
+pub(crate) fn call_message(apic_id: u8) -> Message {
+    message_to(apic_id, VECTOR_CALL)
 }
 
 /// Lets the timer interrupt the caller's work. The interrupts of devices stay pending.
@@ -152,38 +150,29 @@ pub(crate) fn admit_all_when_halted() {
 }
 
 /// Whether the caller may be interrupted by a handler that allocates. After [`Interrupts::install`], there is
-/// none. Other processors run the kernel for longer.
+/// none.
 #[inline]
 pub(crate) fn may_be_enabled() -> bool {
-    cfg!(feature = "smp") || !TABLE.is_completed()
+    !TABLE.is_completed()
 }
 
-/// The vector for interrupting a processor.
-#[cfg(feature = "smp")]
-pub(crate) fn call_vector(processor: usize) -> u8 {
-    VECTOR_CALL_FIRST + processor as u8
-}
-
-/// The vector of a processor's timer.
-pub(crate) fn timer_vector(processor: usize) -> u8 {
-    VECTOR_TICK_FIRST + processor as u8
-}
-
-/// Disables interrupts, and installs the handlers on another processor, after [`Interrupts::install`].
-#[cfg(feature = "smp")]
+/// Installs the handlers on another processor, after [`Interrupts::install`].
 pub(crate) fn join() {
-    instructions::interrupts::disable();
     TABLE.get().expect("the first processor has installed them").load();
 }
 
-/// Number of interrupts of a processor from devices and other processors.
-pub(crate) fn devices(processor: usize) -> u64 {
-    COUNTS[processor].devices.load(Ordering::Relaxed)
+fn own_counts() -> &'static Counts {
+    &COUNTS[current::number() % PROCESSORS_MAX]
 }
 
-/// Number of interrupts of the first processor: from devices, and from its timer.
+/// Number of interrupts of this processor from devices and other processors.
+pub(crate) fn devices() -> u64 {
+    own_counts().devices.load(Ordering::Relaxed)
+}
+
+/// Number of interrupts of this processor: from devices and other processors, and from its timer.
 pub fn counts() -> (u64, u64) {
-    (devices(0), ticks(0))
+    (devices(), ticks())
 }
 
 /// Number of interrupts for configuration changes: a link has changed, a device needs a reset, or a button
@@ -197,17 +186,17 @@ pub fn serial() -> u64 {
     SERIAL.load(Ordering::Relaxed)
 }
 
-/// Number of timer interrupts of a processor.
-pub(crate) fn ticks(processor: usize) -> u64 {
-    COUNTS[processor].ticks.load(Ordering::Relaxed)
+/// Number of timer interrupts of this processor.
+pub(crate) fn ticks() -> u64 {
+    own_counts().ticks.load(Ordering::Relaxed)
 }
 
 /// # Safety
 /// The table is the kernel's: its stack indices are valid.
 unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
     set_general_handler!(table, exception, 0..32);
-    // SAFETY: the kernel's task state has stacks at these indices; a fault on an exhausted stack must not
-    // push its frame there.
+    // SAFETY: the task state of each processor has stacks at these indices; a fault on an exhausted stack
+    // must not push its frame there.
     unsafe {
         let address = table.page_fault.handler_addr();
         table.page_fault.set_handler_addr(address).set_stack_index(0);
@@ -217,25 +206,18 @@ unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
         table.double_fault.set_handler_addr(address).set_stack_index(1);
     }
     for vector in VECTOR_DEVICE_FIRST..VECTOR_DEVICE_FIRST + DEVICE_VECTORS {
-        table[vector].set_handler_fn(WAKE[0]);
+        table[vector].set_handler_fn(wake);
     }
     table[VECTOR_SERIAL].set_handler_fn(input);
     table[VECTOR_CHANGE].set_handler_fn(change);
     table[VECTOR_WATCHDOG].set_handler_fn(watched_tick);
     table[VECTOR_SPURIOUS].set_handler_fn(spurious);
-    for processor in 0..PROCESSORS_MAX {
-        table[VECTOR_TICK_FIRST + processor as u8].set_handler_fn(TICK[processor]);
-        table[VECTOR_CALL_FIRST + processor as u8].set_handler_fn(WAKE[processor]);
-    }
+    table[VECTOR_TICK].set_handler_fn(tick);
+    table[VECTOR_CALL].set_handler_fn(wake);
 }
 
-const TICK: [HandlerFunc; PROCESSORS_MAX] =
-    [tick::<0>, tick::<1>, tick::<2>, tick::<3>, tick::<4>, tick::<5>, tick::<6>, tick::<7>];
-const WAKE: [HandlerFunc; PROCESSORS_MAX] =
-    [wake::<0>, wake::<1>, wake::<2>, wake::<3>, wake::<4>, wake::<5>, wake::<6>, wake::<7>];
-
-extern "x86-interrupt" fn tick<const PROCESSOR: usize>(_frame: InterruptStackFrame) {
-    COUNTS[PROCESSOR].ticks.fetch_add(1, Ordering::Relaxed);
+extern "x86-interrupt" fn tick(_frame: InterruptStackFrame) {
+    own_counts().ticks.fetch_add(1, Ordering::Relaxed);
     apic::end_of_interrupt();
 }
 
@@ -248,8 +230,8 @@ extern "x86-interrupt" fn watched_tick(frame: InterruptStackFrame) {
 /// It must not be acknowledged.
 extern "x86-interrupt" fn spurious(_frame: InterruptStackFrame) {}
 
-extern "x86-interrupt" fn wake<const PROCESSOR: usize>(_frame: InterruptStackFrame) {
-    COUNTS[PROCESSOR].devices.fetch_add(1, Ordering::Relaxed);
+extern "x86-interrupt" fn wake(_frame: InterruptStackFrame) {
+    own_counts().devices.fetch_add(1, Ordering::Relaxed);
     apic::end_of_interrupt();
 }
 
@@ -270,8 +252,11 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
     const NMI: u8 = 2;
     let place = frame.instruction_pointer.as_u64();
-    if vector == NMI && (watchdog::handle_alarm(place) || trial::handle_interrupt()) {
-        return;
+    if vector == NMI && current::is_first() {
+        failure::take_over();
+        if watchdog::handle_alarm(place) || trial::handle_interrupt() {
+            return;
+        }
     }
     let address = x86_64::registers::control::Cr2::read_raw();
     // Errors are ignored: there is nobody left to report them to.
@@ -283,10 +268,9 @@ fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
         error_code.unwrap_or(0),
         frame.stack_pointer.as_u64(),
     );
-    power::report_failure(&format_args!(
-        "exception {vector} ({}) at {place:#x}",
-        exception_name(vector)
-    ));
+    let reason = format_args!("exception {vector} ({}) at {place:#x}", exception_name(vector));
+    failure::hand_over(&reason);
+    power::report_failure(&reason);
     power::exit(Exit::Exception)
 }
 

@@ -6,8 +6,7 @@
 //!
 //! The node runs to completion as the kernel's first and only task, with interrupts disabled; they are only
 //! enabled while [`idle::Idle::wait`] has halted the processor, and do nothing but wake it. Only the
-//! [`watchdog`] interrupts its work. With the feature `smp`, further processors run in the same way, each in
-//! a task of its own (`processors`).
+//! [`watchdog`] interrupts its work. Further [`processors`] run in the same way, but without the kernel.
 #![no_std]
 #![feature(abi_x86_interrupt)]
 
@@ -36,7 +35,6 @@ pub mod mmio;
 mod paging;
 pub mod pci;
 pub mod power;
-#[cfg(feature = "smp")]
 pub mod processors;
 mod rtc;
 pub mod screen;

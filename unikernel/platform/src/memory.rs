@@ -22,8 +22,7 @@ const ARENA_MAX_BYTES: u64 = 64 << 20;
 /// not use.
 const ARENA_PART: u64 = 8;
 
-/// Size of the kernel's part, for page tables and the stacks of its tasks: half a MiB for the first, and a
-/// third of a MiB for each further processor. The heap gets the rest.
+/// Size of the kernel's part, for page tables and the stack of its task. The heap gets what that leaves.
 const KERNEL_BYTES: u64 = 8 << 20;
 
 /// Room for the tables of memory above 4 GiB: a page for each GiB, and the bitmap of the heap.
@@ -174,7 +173,7 @@ pub fn enlarge_translations() {
     let image = (&raw const image_start).expose_provenance()..(&raw const image_used_end).addr();
     for _ in 0..3 {
         for page in image.clone().step_by(4096) {
-            // SAFETY: the image is mapped, and no other processor runs that could write to it.
+            // SAFETY: the image is mapped, and other processors have had no work that could write to it.
             unsafe { core::ptr::with_exposed_provenance::<u8>(page).read_volatile() };
         }
         flush_translations();

@@ -1,6 +1,9 @@
 //! Maps what lies above the first 4 GiB, which `entry.s` maps to themselves. RAM keeps its address. Registers
-//! get a place in a window, because their own addresses may be those of the kernel's stacks.
+//! get a place in a window, because their own addresses may be those of the kernel's stacks. So do the stacks
+//! of further processors, which need an unmapped page below them.
 
+use alloc::boxed::Box;
+use core::mem::MaybeUninit;
 use core::ops::Range;
 use core::ptr::{NonNull, with_exposed_provenance_mut};
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +21,10 @@ const WINDOW_START: u64 = 511 * DIRECTORY_BYTES;
 
 /// A table of the page hierarchy.
 pub(crate) type Table = [AtomicU64; 512];
+
+/// The memory of one entry in the last table of the hierarchy.
+#[repr(align(4096))]
+pub(crate) struct SmallPage<T = [u8; 4096]>(T);
 
 unsafe extern "C" {
     /// The table with an entry for each GiB.
@@ -52,6 +59,23 @@ pub(crate) fn map_registers(physical: u64, length: usize) -> Option<NonNull<u8>>
     NonNull::new(with_exposed_provenance_mut(address as usize))
 }
 
+/// Maps a stack of fewer than 512 pages of the heap once more, with nothing below it. Returns its upper end,
+/// or `None` if there is no room left. Only called by the first processor. The mapping is permanent.
+pub(crate) fn map_stack(pages: &'static mut [MaybeUninit<SmallPage>]) -> Option<u64> {
+    let place = first_free_in_window()?;
+    let SmallPage(table) = Box::leak(Box::new(SmallPage([const { AtomicU64::new(0) }; 512])));
+    let flags = (Flags::PRESENT | Flags::WRITABLE | Flags::NO_EXECUTE).bits();
+    for (entry, page) in table.iter().rev().zip(pages.iter_mut().rev()) {
+        entry.store(page.as_mut_ptr().expose_provenance() as u64 | flags, Ordering::SeqCst);
+    }
+    boot_window[place].store(table.as_ptr().expose_provenance() as u64 | flags, Ordering::SeqCst);
+    Some(WINDOW_START + (place as u64 + 1) * PAGE_BYTES)
+}
+
+fn first_free_in_window() -> Option<usize> {
+    boot_window.iter().position(|entry| entry.load(Ordering::Relaxed) == 0)
+}
+
 fn map_high(start: u64, end: u64) -> Option<u64> {
     let bits =
         raw_cpuid::CpuId::new().get_processor_capacity_feature_info()?.physical_address_bits();
@@ -60,7 +84,7 @@ fn map_high(start: u64, end: u64) -> Option<u64> {
     }
     let flags = Flags::PRESENT | Flags::WRITABLE | Flags::HUGE_PAGE | Flags::NO_EXECUTE;
     let flags = flags | Flags::NO_CACHE | Flags::WRITE_THROUGH;
-    let first = boot_window.iter().position(|entry| entry.load(Ordering::Relaxed) == 0)?;
+    let first = first_free_in_window()?;
     let pages = start / PAGE_BYTES..end.div_ceil(PAGE_BYTES);
     let entries = boot_window.get(first..first + (pages.end - pages.start) as usize)?;
     for (entry, page) in entries.iter().zip(pages) {

@@ -15,6 +15,7 @@ use crate::buttons::{Button, Buttons};
 use crate::clock::Clock;
 use crate::idle::Idle;
 use crate::paging::map_registers;
+use crate::processors::failure;
 use crate::screen::{Everywhere, Screen};
 use crate::serial::Serial;
 use crate::{boot, firmware, watchdog};
@@ -70,10 +71,11 @@ pub type FailureHandler = Box<dyn Fn(&dyn Display)>;
 /// Null, or a handler that is never freed.
 static ON_FAILURE: AtomicPtr<FailureHandler> = AtomicPtr::new(core::ptr::null_mut());
 
-/// Has `handler` called once, before a panic, an exception or a hang ends the machine.
+/// Has `handler` called once on the first processor, before a panic, an exception or a hang of any processor
+/// ends the machine.
 ///
 /// # Safety
-/// Only the processor that calls this may be running, because the handler need not be `Send`.
+/// The first processor calls this, because the handler need not be `Send`.
 pub unsafe fn on_failure(handler: FailureHandler) {
     ON_FAILURE.store(Box::into_raw(Box::new(handler)), Ordering::SeqCst);
 }
@@ -132,6 +134,7 @@ fn linger(may_halt: bool) {
 /// Called by the kernel after it has printed a panic on the serial port, and before it resets the machine.
 #[unsafe(no_mangle)]
 fn coterie_panicked(panic: &core::panic::PanicInfo<'_>) {
+    failure::hand_over(panic);
     watchdog::stop();
     report_failure(panic);
     if boot::has_loader() {
@@ -197,7 +200,7 @@ fn execute(command: Command) {
     }
 }
 
-fn halt_for_ever() -> ! {
+pub(crate) fn halt_for_ever() -> ! {
     loop {
         x86_64::instructions::interrupts::disable();
         x86_64::instructions::hlt();

@@ -1,72 +1,69 @@
-//! Additional processors: each runs one task of the kernel, which halts until it is given work, and runs it
-//! to completion with interrupts disabled, like the first processor.
+//! Further processors: each halts until it is given work, and runs that to completion with interrupts
+//! disabled, like the first processor. The kernel does not know them.
+
+pub(crate) mod current;
+pub(crate) mod failure;
+mod startup;
 
 use alloc::boxed::Box;
-use core::sync::atomic::{AtomicU32, Ordering};
+use core::sync::atomic::{AtomicU8, Ordering};
 
+pub use base::limits::PROCESSORS_MAX;
 use spin::Mutex;
 use x86_64::instructions;
 
-use crate::apic;
-use crate::clock::Clock;
-use crate::idle::Idle;
-pub use crate::interrupts::PROCESSORS_MAX;
 use crate::interrupts::{self, Message};
+use crate::{apic, boot, heap};
 
-/// Stack size of the task.
-const STACK_BYTES: usize = 256 * 1024;
-/// The kernel's priority for normal tasks (`NORMAL_PRIO`).
-const PRIORITY: u8 = 2;
-/// The kernel's vector for waking a processor to run new tasks (`WAKEUP_INTERRUPT_NUMBER`).
-const VECTOR_KERNEL_WAKE: u8 = 121;
-/// An invalid APIC ID, as far as interrupt messages are concerned.
-const NOBODY: u32 = u32::MAX;
+/// Further processors may take this fraction of the heap.
+const HEAP_PART: usize = 16;
+/// No processor has this APIC ID.
+const NOBODY: u8 = u8::MAX;
 
-/// Work for a processor, which is passed its own [`Idle`].
-type Work = Box<dyn FnOnce(Idle) + Send>;
+type Work = Box<dyn FnOnce() + Send>;
 
-struct Mailbox {
-    /// The APIC ID of the processor, once it waits for work.
-    apic_id: AtomicU32,
+struct Processor {
+    /// Known once the processor waits for work.
+    apic_id: AtomicU8,
     work: Mutex<Option<Work>>,
 }
 
-static MAILBOXES: [Mailbox; PROCESSORS_MAX] =
-    [const { Mailbox { apic_id: AtomicU32::new(NOBODY), work: Mutex::new(None) } }; PROCESSORS_MAX];
+static ALL: [Processor; PROCESSORS_MAX] =
+    [const { Processor { apic_id: AtomicU8::new(NOBODY), work: Mutex::new(None) } };
+        PROCESSORS_MAX];
 
-/// The processors of the machine, including the first one. Processors beyond [`PROCESSORS_MAX`] stay halted.
+/// The processors that run, including the first one, whose number is 0.
 #[derive(Clone, Copy, Debug)]
 pub struct Processors {
     count: usize,
 }
 
+/// Why processors of the machine do not run.
+#[derive(Clone, Copy, Debug)]
+pub struct Unused {
+    /// So many would take too much memory.
+    pub without_memory: usize,
+    /// So many have not answered.
+    pub silent: usize,
+}
+
 impl Processors {
-    /// Starts the task of each processor, and returns when all of them are waiting. Called once, by the first
-    /// processor, after [`interrupts::Interrupts::install`].
-    pub fn start() -> Processors {
-        let all = hermit::syscalls::sys_get_processor_count();
-        MAILBOXES[0].apic_id.store(apic::id().into(), Ordering::Release);
-        for processor in 1..all {
-            let selector = isize::try_from(processor).expect("the number of processors is small");
-            // SAFETY: the kernel calls `serve` once, with that argument, on a stack of that size.
-            unsafe {
-                hermit::syscalls::sys_spawn2(serve, processor, PRIORITY, STACK_BYTES, selector);
-            }
-        }
-        // System calls enable interrupts.
-        instructions::interrupts::disable();
-        if all > 1 {
-            // The kernel only interrupts a processor that it has seen halt, and none at all if processors
-            // wait with MWAIT: one that was about to wait would miss its task.
-            apic::send_to_others(VECTOR_KERNEL_WAKE);
-        }
-        let count = all.min(PROCESSORS_MAX);
-        for mailbox in &MAILBOXES[..count] {
-            while mailbox.apic_id.load(Ordering::Acquire) == NOBODY {
+    /// Starts further processors, so that at most `limit` and at most [`PROCESSORS_MAX`] run, and returns
+    /// when they wait. Called once, by the first processor, after [`interrupts::Interrupts::install`].
+    pub fn start(limit: usize) -> (Processors, Unused) {
+        let first = apic::id();
+        ALL[0].apic_id.store(first, Ordering::Release);
+        let others = boot::tables().processors.iter().copied().filter(|id| *id != first);
+        let wanted = others.clone().count().min(limit.clamp(1, PROCESSORS_MAX) - 1);
+        let affordable = wanted.min(heap::capacity() / HEAP_PART / startup::MEMORY_BYTES);
+        let started = startup::start(others.take(affordable));
+        for processor in 1..=started {
+            while apic_id(processor) == NOBODY {
                 core::hint::spin_loop();
             }
         }
-        Processors { count }
+        let unused = Unused { without_memory: wanted - affordable, silent: affordable - started };
+        (Processors { count: 1 + started }, unused)
     }
 
     /// Number of processors.
@@ -74,9 +71,9 @@ impl Processors {
         self.count
     }
 
-    fn apic_id(self, processor: usize) -> u8 {
-        // Interrupt messages have eight bits for the APIC ID, and `start` has checked it.
-        MAILBOXES[processor].apic_id.load(Ordering::Relaxed) as u8
+    /// What the further processors have taken from the heap.
+    pub fn memory_bytes(self) -> usize {
+        (self.count - 1) * startup::MEMORY_BYTES
     }
 
     /// The interrupt message with which a device interrupts a processor.
@@ -85,7 +82,7 @@ impl Processors {
     /// If there is no such processor.
     pub fn message(self, processor: usize) -> Message {
         assert!(processor < self.count, "no such processor");
-        interrupts::call_message(processor, self.apic_id(processor))
+        interrupts::call_message(apic_id(processor))
     }
 
     /// Interrupts a processor that is waiting, or about to.
@@ -94,39 +91,42 @@ impl Processors {
     /// If there is no such processor.
     pub fn call(self, processor: usize) {
         assert!(processor < self.count, "no such processor");
-        apic::send(self.apic_id(processor), interrupts::call_vector(processor));
+        apic::send(apic_id(processor), interrupts::VECTOR_CALL);
     }
 
     /// Passes work to a processor other than the first. It is done after any earlier work.
     ///
     /// # Panics
     /// If there is no such processor, or it has not started its previous work yet.
-    pub fn run(self, processor: usize, work: impl FnOnce(Idle) + Send + 'static) {
+    pub fn run(self, processor: usize, work: impl FnOnce() + Send + 'static) {
         assert!((1..self.count).contains(&processor), "no such processor");
-        let waiting = MAILBOXES[processor].work.lock().replace(Box::new(work));
+        let waiting = ALL[processor].work.lock().replace(Box::new(work));
         assert!(waiting.is_none(), "the processor has not started its previous work");
         self.call(processor);
     }
 }
 
-/// The task of an additional processor.
-extern "C" fn serve(processor: usize) {
-    interrupts::join();
-    let Some(mailbox) = MAILBOXES.get(processor) else {
-        loop {
-            instructions::hlt();
-        }
-    };
-    mailbox.apic_id.store(apic::id().into(), Ordering::Release);
+/// The number of the processor that calls this, after [`interrupts::Interrupts::install`].
+pub fn current() -> usize {
+    current::number()
+}
+
+/// Halts a further processor until it is [called](Processors::call), without a timer. A call that has arrived
+/// since its last halt ends this one at once.
+pub fn await_call() {
+    instructions::interrupts::enable_and_hlt();
+    instructions::interrupts::disable();
+}
+
+fn apic_id(processor: usize) -> u8 {
+    ALL[processor].apic_id.load(Ordering::Acquire)
+}
+
+/// Does the work of a further processor.
+fn serve(processor: usize) -> ! {
+    ALL[processor].apic_id.store(apic::id(), Ordering::Release);
     loop {
-        let work = mailbox.work.lock().take();
-        match work {
-            Some(work) => work(Idle::on(processor, Clock::new())),
-            // An interrupt that arrived in the meantime is pending, and ends the halt.
-            None => {
-                instructions::interrupts::enable_and_hlt();
-                instructions::interrupts::disable();
-            }
-        }
+        let work = ALL[processor].work.lock().take();
+        work.map_or_else(await_call, |work| work());
     }
 }

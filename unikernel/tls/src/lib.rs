@@ -28,8 +28,10 @@ pub use certificate::{Certificate, Name};
 pub use chain::Voucher;
 pub use issuing::Authority;
 pub use key::Key;
+pub use provider::identify_processors;
 pub use roles::{Client, Expected, Identity, Server};
 pub use session::Session;
+pub use session::step::Step;
 
 /// The first byte that a client sends. No request in RESP or HTTP begins with it.
 pub const FIRST_BYTE: u8 = 22;

@@ -69,11 +69,22 @@ fn with_shared<T>(action: impl FnOnce(&mut Shared) -> T) -> T {
     SHARED.with_borrow_mut(action)
 }
 
-/// A node has one thread, so the lock is never contended.
+/// Each processor has its own entry, so no lock is ever contended.
 #[cfg(not(unix))]
 fn with_shared<T>(action: impl FnOnce(&mut Shared) -> T) -> T {
-    static SHARED: spin::Mutex<Shared> = spin::Mutex::new(Shared::NOTHING);
-    action(&mut SHARED.lock())
+    use base::limits::PROCESSORS_MAX;
+
+    static SHARED: [spin::Mutex<Shared>; PROCESSORS_MAX] =
+        [const { spin::Mutex::new(Shared::NOTHING) }; PROCESSORS_MAX];
+    action(&mut SHARED[CURRENT_PROCESSOR.get().map_or(0, |number| number())].lock())
+}
+
+static CURRENT_PROCESSOR: spin::Once<fn() -> usize> = spin::Once::new();
+
+/// Lets a machine without an operating system run [steps](crate::Step) on several processors. `current`
+/// returns the number of the processor that calls it.
+pub fn identify_processors(current: fn() -> usize) {
+    CURRENT_PROCESSOR.call_once(|| current);
 }
 
 /// The algorithms, in the order of preference. ChaCha20 comes first: without AES instructions it is three

@@ -1,5 +1,7 @@
 //! A connection: the peer's bytes in, and its data out; own data in, and bytes for the peer out.
 
+pub(crate) mod step;
+
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -69,6 +71,8 @@ struct Checking {
 enum Phase {
     Handshake(Box<Handshake>),
     Checking(Box<Checking>),
+    /// A [`Step`](step::Step) has the handshake, with so many bytes of memory.
+    Lent(usize),
     Established(Box<Keys>),
     Failed,
 }
@@ -100,9 +104,15 @@ pub struct Session {
 
 impl Session {
     pub(crate) fn new(side: Side, check: Option<ChainCheck>, random: Random) -> Session {
+        let must_begin = matches!(side, Side::Client(_));
+        let phase = Phase::Handshake(Box::new(Handshake { side, random, check }));
+        Session { must_begin, ..Session::in_phase(phase) }
+    }
+
+    fn in_phase(phase: Phase) -> Session {
         Session {
-            must_begin: matches!(side, Side::Client(_)),
-            phase: Phase::Handshake(Box::new(Handshake { side, random, check })),
+            must_begin: false,
+            phase,
             buffers: Buffers::default(),
             seen: 0,
             consumed: 0,
@@ -141,11 +151,14 @@ impl Session {
     /// Whether the handshake is in progress. If so, [`Session::advance`] may take milliseconds.
     #[inline]
     pub fn is_handshaking(&self) -> bool {
-        matches!(self.phase, Phase::Handshake(_) | Phase::Checking(_))
+        matches!(self.phase, Phase::Handshake(_) | Phase::Checking(_) | Phase::Lent(_))
     }
 
     /// Takes bytes from the peer, and returns how many. It takes none while there is data to read.
     pub fn receive(&mut self, bytes: &[u8]) -> usize {
+        if self.is_lent() {
+            return 0;
+        }
         let Buffers { input, plain, .. } = &mut self.buffers;
         if self.has_peer_closed || matches!(self.phase, Phase::Failed) {
             return bytes.len();
@@ -219,6 +232,10 @@ impl Session {
         let result = match core::mem::replace(&mut self.phase, Phase::Failed) {
             Phase::Handshake(handshake) => self.advance_handshake(handshake),
             Phase::Checking(checking) => self.advance_check(checking),
+            lent @ Phase::Lent(_) => {
+                self.phase = lent;
+                Ok(())
+            }
             Phase::Established(_) | Phase::Failed => unreachable!("the handshake is in progress"),
         };
         self.was_slow = take_slow_signature();
@@ -405,6 +422,7 @@ impl Session {
             Phase::Handshake(_) => size_of::<Side>() + HANDSHAKE_BYTES,
             Phase::Checking(it) => HANDSHAKE_BYTES + it.keys.chain_bytes + it.withheld.capacity(),
             Phase::Established(keys) => size_of::<Keys>() + SCHEDULE_BYTES + keys.chain_bytes,
+            Phase::Lent(bytes) => *bytes,
             Phase::Failed => 0,
         };
         let peer: usize = self.peer.iter().map(|it| it.0.len()).sum();

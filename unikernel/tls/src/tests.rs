@@ -80,6 +80,29 @@ fn pair(suite: CipherSuite) -> [Session; 2] {
 }
 
 #[test]
+fn the_steps_of_a_handshake_run_on_another_thread() {
+    let authority = Authority::new(key(1));
+    let server = Server::new(identity(&authority, host("a"), &[]), vec![], &[], &[]);
+    let expected = Expected { host: "a".into(), uri: None };
+    let client = client(&authority).connect(expected, NOW, Random::predictable(1)).unwrap();
+    let mut sessions = [client, server.accept(Random::predictable(2))];
+    for _ in 0..100 {
+        let [own, peer] = &mut sessions;
+        if let Some(mut step) = own.lend() {
+            assert!(own.is_handshaking() && own.memory_bytes() > 2_048 && own.lend().is_none());
+            assert_eq!(own.receive(b"more"), 0);
+            std::thread::scope(|scope| _ = scope.spawn(|| step.run()));
+            own.take_back(step).unwrap();
+        }
+        // Output that has not left stays before that of the next step.
+        own.sent(peer.receive(&own.output()[..own.output().len().min(50)]));
+        sessions.reverse();
+    }
+    assert!(sessions.iter_mut().all(|it| !it.is_handshaking() && it.lend().is_none()));
+    exchange_data(sessions);
+}
+
+#[test]
 fn data_of_any_size_arrives_across_changes_of_keys() {
     SUITES.map(pair).into_iter().for_each(exchange_data);
 }

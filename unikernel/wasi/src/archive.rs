@@ -5,7 +5,7 @@
 //! ```
 
 use alloc::collections::BTreeMap;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::Instant;
@@ -104,8 +104,8 @@ impl<'a> Archive<'a> {
         let limits = widest_limits();
         let module =
             wasm::Module::translate(self.image, &limits.runtime).map_err(|_| OtherModule)?;
-        let program = Program::new(Rc::new(module)).map_err(|_| OtherModule)?;
-        let mut restorer = Restorer::new(Rc::new(program), limits).map_err(|_| OtherModule)?;
+        let program = Program::new(Arc::new(module)).map_err(|_| OtherModule)?;
+        let mut restorer = Restorer::new(Arc::new(program), limits).map_err(|_| OtherModule)?;
         self.chunks.iter().try_for_each(|(index, bytes)| restorer.put_chunk(*index, bytes))?;
         restorer.finish(self.record, now)
     }

@@ -1,7 +1,7 @@
 //! A running program, as its owner sees it.
 
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -67,7 +67,7 @@ pub enum Output<'a> {
 
 /// A running program, with its descriptors, files, streams, clocks and output.
 pub struct Process {
-    pub(crate) program: Rc<Program>,
+    pub(crate) program: Arc<Program>,
     /// Invariant: sorted by slot, and not empty. Only a pool has more than one.
     pub(crate) workers: Vec<Worker>,
     /// The index of the worker whose turn it is.
@@ -81,7 +81,7 @@ impl Process {
     /// # Errors
     /// If the configuration is invalid, or the program does not fit its limits.
     pub fn new(
-        program: Rc<Program>,
+        program: Arc<Program>,
         config: &Config<'_>,
         seed: [u8; 32],
         now: Instant,
@@ -154,6 +154,11 @@ impl Process {
         let assignment = asker(&mut self.workers, ticket).and_then(|it| it.task.assignment);
         streams.serving = assignment.map(|it| it.client);
         Some(Output::Store { ticket, request })
+    }
+
+    /// Whether [`Process::poll_output`] may return something.
+    pub fn may_have_output(&self) -> bool {
+        self.system.store.has_unreported() || self.system.streams.may_have_notices()
     }
 
     /// Answers [`Output::Store`]. An instance waits until then, so the owner must not wait forever. The

@@ -1,7 +1,7 @@
 //! A module that is known to be a WASI command.
 
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -13,7 +13,7 @@ use crate::files::{Image, ImageError};
 /// The module from which a program imports.
 pub(crate) const INTERFACE: &str = "wasi_snapshot_preview1";
 
-/// A module with resolved imports, and its files. It is immutable: share it among processes in an `Rc`.
+/// A module with resolved imports, and its files. It is immutable: share it among processes in an `Arc`.
 pub struct Program {
     pub(crate) image: Image,
     /// For each import, its index in `FUNCTIONS`.
@@ -87,7 +87,7 @@ impl Program {
     ///
     /// # Errors
     /// If it cannot run here.
-    pub fn new(module: Rc<Module>) -> Result<Program, ProgramError> {
+    pub fn new(module: Arc<Module>) -> Result<Program, ProgramError> {
         let mut imports = Vec::with_capacity(module.imports().len());
         for import in module.imports() {
             let index = FUNCTIONS.iter().position(|function| function.name == import.name);
@@ -112,7 +112,7 @@ impl Program {
     }
 
     /// Its module, whose digest also covers the files.
-    pub fn module(&self) -> &Rc<Module> {
+    pub fn module(&self) -> &Arc<Module> {
         &self.image.module
     }
 

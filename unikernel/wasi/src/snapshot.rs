@@ -11,7 +11,7 @@
 //!
 //! Equal states have equal records, however they were sliced and wherever they ran.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -103,7 +103,7 @@ impl Process {
 
 /// Receives the chunks of a snapshot, and then its record. It trusts neither.
 pub struct Restorer {
-    program: Rc<Program>,
+    program: Arc<Program>,
     limits: Limits,
     workers: PoolChunks,
     blocks: Blocks,
@@ -114,7 +114,10 @@ impl Restorer {
     ///
     /// # Errors
     /// If the limits are invalid, or the program does not fit them.
-    pub fn new(program: Rc<Program>, limits: Limits) -> core::result::Result<Restorer, StartError> {
+    pub fn new(
+        program: Arc<Program>,
+        limits: Limits,
+    ) -> core::result::Result<Restorer, StartError> {
         limits.check()?;
         let first = wasm::Restorer::new(program.module().clone(), limits.runtime);
         let workers = PoolChunks::new(first.map_err(StartError::Instance)?, limits.runtime)?;

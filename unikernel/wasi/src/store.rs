@@ -142,6 +142,10 @@ impl Store {
         Some((*ticket, request))
     }
 
+    pub(crate) fn has_unreported(&self) -> bool {
+        self.reported < self.pending.len()
+    }
+
     pub(crate) fn request(&self, ticket: Ticket) -> Option<&Request> {
         self.position(ticket).map(|index| &self.pending[index].1)
     }

@@ -8,7 +8,7 @@
 
 mod store;
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -84,9 +84,9 @@ fn append_sized(bytes: &mut Vec<u8>, contents: &[u8]) {
 }
 
 /// The program of a binary, which must be valid.
-pub fn program(binary: &[u8]) -> Rc<Program> {
+pub fn program(binary: &[u8]) -> Arc<Program> {
     let module = Module::translate(binary, &wasm::Limits::default()).unwrap();
-    Rc::new(Program::new(Rc::new(module)).unwrap())
+    Arc::new(Program::new(Arc::new(module)).unwrap())
 }
 
 /// Writes to the memory of a process.

@@ -9,13 +9,13 @@
 //! - [`Instance::take_chunk`] and [`Instance::save_state`] produce a snapshot, and a [`Restorer`] checks it.
 //!
 //! ```
-//! use std::rc::Rc;
+//! use std::sync::Arc;
 //! use wasm::{Instance, Limits, Module, Stop, Value};
 //!
 //! // (func (export "f") (result i32) i32.const 7)
 //! let binary = b"\0asm\x01\0\0\0\x01\x05\x01\x60\0\x01\x7f\x03\x02\x01\0\x07\x05\x01\x01f\0\0\
 //!                \x0a\x06\x01\x04\0\x41\x07\x0b";
-//! let module = Rc::new(Module::translate(binary, &Limits::default())?);
+//! let module = Arc::new(Module::translate(binary, &Limits::default())?);
 //! let mut instance = Instance::new(module.clone(), Limits::default())?;
 //! assert_eq!(instance.run(1_000), Stop::Returned); // Segments and the start function.
 //! instance.call(module.exported_function("f").unwrap(), &[])?;

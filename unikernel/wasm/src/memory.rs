@@ -1,7 +1,7 @@
 //! Linear memory, in chunks that are allocated on their first write.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
@@ -61,7 +61,7 @@ pub struct Memory {
     /// Reaches only as far as needed for the highest written chunk, so growing the memory costs nothing.
     chunks: Vec<Option<Box<[Chunk; 1]>>>,
     /// The module whose image shows through where nothing was written.
-    module: Option<Rc<Module>>,
+    module: Option<Arc<Module>>,
     pages: u32,
     pages_max: u32,
     touched: usize,
@@ -74,7 +74,7 @@ pub struct Memory {
 
 impl Memory {
     /// The memory that a module defines, or `None` if its initial size exceeds the limit.
-    pub(crate) fn new(module: &Rc<Module>, limits: &Limits) -> Option<Memory> {
+    pub(crate) fn new(module: &Arc<Module>, limits: &Limits) -> Option<Memory> {
         let Bounds { min, max } = module.memory.unwrap_or(Bounds { min: 0, max: Some(0) });
         let pages_max = (limits.memory_bytes / PAGE_BYTES).min(max.unwrap_or(PAGES_MAX).into());
         (u64::from(min) <= pages_max).then(|| Memory {

@@ -15,7 +15,7 @@ use crate::types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableTy
 /// The name of the one custom section whose contents a module [keeps](Module::files).
 pub const FILES_SECTION: &str = "coterie.files";
 
-/// A validated and translated module. It is immutable: share it among instances in an `Rc`.
+/// A validated and translated module. It is immutable: share it among instances in an `Arc`.
 #[derive(Default)]
 pub struct Module {
     pub(crate) digest: Digest,

@@ -19,6 +19,7 @@ use crate::device_error::DeviceError;
 use crate::disks::Controller;
 use crate::note;
 use crate::recorder::RecordedDisk;
+use crate::workers::Workers;
 
 /// On the cluster's own network, NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends
 /// with the node ID.
@@ -46,6 +47,8 @@ pub struct Devices<T: Transport> {
     pub first_sector: u64,
     /// The requests of the hypervisor to shut down.
     pub buttons: Buttons,
+    /// The further processors, which the event loop treats like a device.
+    pub workers: Workers,
 }
 
 /// The devices found so far. NICs are started later, because that takes the settings, which may be on a disk.

@@ -16,6 +16,7 @@ mod overseer;
 mod recorder;
 mod run;
 mod terminal;
+mod workers;
 
 use alloc::vec::Vec;
 use core::fmt::{Display, Write};
@@ -30,6 +31,7 @@ use platform::entropy::Seed;
 use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
+use platform::processors::{Processors, Unused};
 use platform::screen::Everywhere;
 use platform::{backtrace, boot, entropy, memory, trial};
 use pool::{PAGE_BYTES, Pool, Region};
@@ -41,6 +43,7 @@ use devices::{Devices, Finder};
 use disks::{Controller, Survey};
 use moment::Moment;
 use recorder::{RecordedDisk, Recorder};
+use workers::Workers;
 
 const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
 
@@ -168,6 +171,7 @@ fn equip<T: Transport>(
     let (cluster, outside) = or_refuse(nics, &unsupported);
     let mut disk = or_refuse(disk, &unsupported);
     memory::give_rest_to_heap(arena);
+    let processors = start_processors(settings.processors_max);
     let bits = entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
     let mut random = Random::new(core::array::from_fn(|at| bits[at / 8].to_le_bytes()[at % 8]));
     let seed = random.number() as u64;
@@ -177,10 +181,11 @@ fn equip<T: Transport>(
         Recorder::new(tail, disk.first + area.first_sector, log_buffer, settings.wall_ms)
     });
     let hardware = Hardware {
+        processors: processors.count(),
         identity,
         packets,
         blocks,
-        memory_bytes: platform::heap::capacity(),
+        memory_bytes: platform::heap::capacity() - processors.memory_bytes(),
         volumes: Vec::new(),
         disk_sectors: disk.sectors,
         boot: None,
@@ -200,7 +205,23 @@ fn equip<T: Transport>(
     settings.holds_formats |= hardware.boot.as_ref().is_some_and(|it| it.record.newest.is_some());
     let buttons = Buttons::enable(interrupts);
     let (first_sector, disk) = (disk.first, RecordedDisk::new(disk.driver, recorder));
-    (settings, hardware, Devices { cluster, outside, disk, first_sector, buttons }, seed)
+    let workers = Workers::start(processors);
+    (settings, hardware, Devices { cluster, outside, disk, first_sector, buttons, workers }, seed)
+}
+
+/// Starts at most so many processors, and says if the node has to do without some.
+#[optimize(size)]
+fn start_processors(limit: usize) -> Processors {
+    let (processors, Unused { without_memory, silent }) = Processors::start(limit);
+    if without_memory > 0 {
+        note(&format_args!(
+            "{without_memory} of the processors are not used: give the machine more memory"
+        ));
+    }
+    if silent > 0 {
+        note(&format_args!("{silent} of the processors are not used: they have not started"));
+    }
+    processors
 }
 
 /// The processor's random numbers if it has some, and its clock.
@@ -219,7 +240,7 @@ fn start<T: Transport + 'static>(
     loaded: Option<bootdisk::Start>,
 ) -> ! {
     let (settings, hardware, mut devices, seed) = equip(found, arena, interrupts, loaded);
-    // SAFETY: the node starts no other processor.
+    // SAFETY: this is the first processor.
     unsafe { power::on_failure(devices.disk.failure_handler()) };
     let (raft, clock) = (settings.consensus(), Clock::new());
     let moment = Moment::new(clock, raft.lease_reads);

@@ -21,6 +21,7 @@ use crate::devices::Devices;
 use crate::moment::Moment;
 use crate::overseer::Overseer;
 use crate::terminal::Terminal;
+use crate::workers::Workers;
 
 /// Maximum number of frames received from a NIC per iteration. Clients work on the first answers while the
 /// node reads on; with larger batches, they and the node would take turns at waiting.
@@ -95,7 +96,8 @@ pub fn run<T: Transport>(
         }
         tell_room(&mut node, devices, &waiting);
         let is_late = || clock.now().since(began) > ITERATION_MAX;
-        let stop = take_output(&mut node, &mut waiting, &mut terminal, is_late, now);
+        let stop =
+            take_output(&mut node, &mut waiting, &mut terminal, &mut devices.workers, is_late, now);
         devices.disk.follow(&node);
         if let Some(stop) = stop {
             terminal.finish();
@@ -204,6 +206,7 @@ fn take_input<T: Transport>(
         completion.operation = completion.operation.shifted(devices.first_sector.wrapping_neg());
         node.handle_completion(completion, moment.now);
     }
+    devices.workers.return_jobs(node, moment.now);
     let typed = terminal.receive(node);
     // Also without input, so that a doubt is settled by the next heartbeat rather than by a read.
     let now = moment.of_input(node);
@@ -222,6 +225,7 @@ fn take_output(
     node: &mut Node,
     waiting: &mut Waiting,
     terminal: &mut Terminal,
+    workers: &mut Workers,
     is_late: impl Fn() -> bool,
     now: Instant,
 ) -> Option<Stop> {
@@ -235,6 +239,7 @@ fn take_output(
                 request.operation = request.operation.shifted(waiting.first_sector);
                 waiting.disk.push_back(request);
             }
+            Output::Job(processor, job) => workers.lend(processor, job),
             Output::Console(bytes) => terminal.queue(&bytes),
             // Only the simulator makes such requests.
             Output::Answer(..) => {}
@@ -312,7 +317,10 @@ fn send<T: Transport>(
 /// Whether a device has input. This reads no device registers, and does not enable interrupts.
 fn has_input<T: Transport>(devices: &Devices<T>) -> bool {
     let outside = devices.outside.as_ref().is_some_and(VirtioNet::has_input);
-    devices.cluster.has_input() || outside || devices.disk.driver().has_completions()
+    devices.cluster.has_input()
+        || outside
+        || devices.disk.driver().has_completions()
+        || devices.workers.has_input()
 }
 
 /// Enables interrupts, then checks once more: returns whether there is input.
@@ -320,7 +328,7 @@ fn arm<T: Transport>(devices: &mut Devices<T>) -> bool {
     let cluster = devices.cluster.arm_interrupts();
     let outside = devices.outside.as_mut().is_some_and(VirtioNet::arm_interrupts);
     let disk = devices.disk.driver().arm_interrupts();
-    cluster || outside || disk
+    cluster || outside || disk || devices.workers.arm()
 }
 
 fn disarm<T: Transport>(devices: &mut Devices<T>) {
@@ -329,6 +337,7 @@ fn disarm<T: Transport>(devices: &mut Devices<T>) {
         outside.disarm_interrupts();
     }
     devices.disk.driver().disarm_interrupts();
+    devices.workers.disarm();
 }
 
 /// Whether a NIC has signalled a change by its configuration interrupt.

@@ -1,7 +1,7 @@
 //! TLS on the connections of a node: its certificate, and the time and memory that handshakes may take.
 //!
-//! A step of a handshake takes milliseconds. An iteration of the event loop runs few, so that heartbeats and
-//! established connections are served between them however many clients reconnect.
+//! A step of a handshake takes milliseconds. Workers run it if they can. An iteration of the event loop runs
+//! few itself, so that heartbeats and established connections are served however many clients reconnect.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -15,9 +15,10 @@ use kv::KvService;
 use net::host::{ConnectError, ConnectionId, HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
 use service::StreamNews;
-use tls::{Certificate, Name, Server, Session};
+use tls::{Certificate, Name, Server, Session, Step};
 
 use super::failures::Failures;
+use super::handshakes::{HandshakeJob, Handshakes};
 use super::identities::Identities;
 use super::vouching::{ClientAuthorities, complaint};
 use super::{Client, Clients, ConnectionKey, stack_mut};
@@ -97,7 +98,8 @@ pub(super) struct Encryption {
     /// The date at which the node's clock began, in milliseconds since 1970.
     origin_unix_ms: u64,
     turn: Turn,
-    /// The connections that wait for a turn, the oldest first.
+    pub(super) handshakes: Handshakes,
+    /// The connections that wait for a turn or a worker, the oldest first.
     deferred: BTreeSet<ConnectionKey>,
     /// The connections that wait for memory.
     starved: BTreeSet<ConnectionKey>,
@@ -117,7 +119,9 @@ impl Encryption {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let turn = (!self.deferred.is_empty()).then_some(self.turn.at + NEXT_TURN);
+        let turn = (!self.deferred.is_empty()).then(|| {
+            (self.turn.at + NEXT_TURN).max(self.handshakes.waits_until().unwrap_or_default())
+        });
         Instant::earliest([turn, self.evict_at, self.deadlines.front().map(|deadline| deadline.at)])
     }
 
@@ -256,9 +260,13 @@ impl Clients {
     #[inline(never)]
     pub(super) fn review_sessions(&mut self, now: Instant) {
         let has_room = self.share_session_room();
-        let Encryption { deferred, starved, evict_at, deadlines, counts, failures, .. } =
-            &mut self.encryption;
-        self.touched.extend(core::iter::from_fn(|| deferred.pop_first()).take(STEPS_PER_TURN));
+        let Encryption {
+            handshakes, deferred, starved, evict_at, deadlines, counts, failures, ..
+        } = &mut self.encryption;
+        if !handshakes.must_wait(now) {
+            let steps = STEPS_PER_TURN.max(handshakes.free_workers);
+            self.touched.extend(core::iter::from_fn(|| deferred.pop_first()).take(steps));
+        }
         for (nic, stack) in &mut self.stacks {
             while let Some(id) = stack.poll_stalled() {
                 self.touched.insert(ConnectionKey { nic: *nic, id });
@@ -322,12 +330,13 @@ impl Clients {
             }
             let step = match need {
                 Need::Nothing | Need::Input | Need::Memory => return need == Need::Nothing,
+                Need::Handshake if self.lend_step(socket, now).is_some() => return false,
                 _ if !self.encryption.take_step(now) => {
                     self.encryption.deferred.insert(socket);
                     return false;
                 }
                 Need::Session => self.start_session(socket, now),
-                Need::Handshake => self.shake_hands(socket, kv, now),
+                Need::Handshake => self.shake_hands(socket, None, kv, now),
             };
             let Some(stack) = step.and(stack_mut(&mut self.stacks, nic)) else { return false };
             need = stack.prepare(id);
@@ -378,19 +387,52 @@ impl Clients {
         )
     }
 
-    /// Runs one step of a handshake, and tells the owner if that was the last. Returns `None` after a
-    /// failure.
+    /// The steps of handshakes that workers run.
+    #[inline]
+    pub(crate) fn handshakes(&mut self) -> &mut Handshakes {
+        &mut self.encryption.handshakes
+    }
+
+    /// Leaves the next step of a handshake to a worker, now or soon. Returns `None` if it has to run here.
+    fn lend_step(&mut self, socket: ConnectionKey, now: Instant) -> Option<()> {
+        let Encryption { handshakes, deferred, .. } = &mut self.encryption;
+        let stack = stack_mut(&mut self.stacks, socket.nic)?;
+        if handshakes.free_workers > 0 {
+            handshakes.lend(socket, stack.lend_step(socket.id)?, now);
+        } else if handshakes.must_wait(now) && stack.session(socket.id)?.is_handshaking() {
+            deferred.insert(socket);
+        } else {
+            return None;
+        }
+        Some(())
+    }
+
+    /// Gives the steps that workers have run back to their connections, unless those are gone.
+    #[inline(never)]
+    pub(super) fn resume_handshakes(&mut self, kv: &mut KvService, now: Instant) {
+        for HandshakeJob { socket, step } in
+            core::mem::take(&mut self.encryption.handshakes.returned)
+        {
+            self.shake_hands(socket, Some(step), kv, now);
+            self.touched.insert(socket);
+        }
+    }
+
+    /// Runs one step of a handshake, or takes back the one that was `lent`. Tells the owner if that was the
+    /// last. Returns `None` after a failure.
     fn shake_hands(
         &mut self,
         socket: ConnectionKey,
+        lent: Option<Step>,
         kv: &mut KvService,
         now: Instant,
     ) -> Option<()> {
         let ConnectionKey { nic, id } = socket;
         let stack = stack_mut(&mut self.stacks, nic)?;
         let was_shaking = stack.session(id)?.is_handshaking();
-        let result = stack.shake_hands(id);
-        if was_shaking && stack.session(id).is_some_and(Session::was_slow) {
+        let runs_here = lent.is_none();
+        let result = stack.shake_hands(id, lent);
+        if runs_here && was_shaking && stack.session(id).is_some_and(Session::was_slow) {
             self.encryption.turn.steps += STEPS_PER_TURN;
         }
         if let Err(error) = result {

@@ -1,5 +1,6 @@
 //! Serves the TCP connections of clients.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::Instant;
@@ -10,6 +11,7 @@ use super::{Node, Requester};
 use crate::clients::{ConnectionKey, Shortage};
 use crate::state::Serving;
 use crate::web::{self, Answer};
+use crate::workers::Lender;
 
 /// Maximum number of HTTP requests that are started at a time.
 const REQUESTS_AT_ONCE_MAX: usize = 16;
@@ -54,7 +56,11 @@ impl Node {
         self.renew_facts(now);
         self.tell_stacks_of_room();
         let Some(Serving { kv, coordinator }) = self.state.serving_mut() else { return };
+        self.clients.handshakes().free_workers = self.workers.free();
         self.has_moved = self.clients.work(kv, coordinator, now);
+        while let Some(job) = self.clients.handshakes().outgoing.pop() {
+            self.lend_job(Lender::Clients, Box::new(job));
+        }
         if self.clients.protocols_need_work() {
             self.run_protocols(now);
         }

@@ -14,6 +14,7 @@ use wire::Lane;
 use super::Node;
 use crate::output::Output;
 use crate::services::Services;
+use crate::workers::Lender;
 
 impl Node {
     /// Carries out an effect of a service.
@@ -64,6 +65,7 @@ impl Node {
             Effect::Secrets(SecretsEffect::ReplaceKey(id, key)) => self.replace_key(id, *key, now),
             Effect::Signing(effect) => self.follow_signer(effect, now),
             Effect::Slice => self.slices.push_back(service.messages.code()),
+            Effect::Workers(job) => self.lend_job(Lender::Service(service.messages), job),
         }
     }
 

@@ -2,9 +2,9 @@
 
 use base::Instant;
 use replica::Member;
+use replica::health::{Facts, Health};
 
 use super::Node;
-use crate::health::{Facts, Health};
 use crate::view::HealthSource;
 
 impl Node {

@@ -1,12 +1,17 @@
-//! Gives services the processor time that the node's own work leaves.
+//! Gives services the processor time that the node's own work leaves, and its further processors.
 
+use alloc::boxed::Box;
+use core::any::Any;
 use core::cell::Cell;
 
 use base::{Duration, Instant, limits};
-use service::{Event, Slice};
+use service::{Event, Job, Slice};
 use wire::ServiceId;
 
 use super::{Node, Pending};
+use crate::clients::HandshakeJob;
+use crate::output::Output;
+use crate::workers::Lender;
 
 const SLICE_MAX: Duration = Duration::from_micros(limits::SLICE_MAX_US);
 const SIMULATED_STEP: Duration =
@@ -34,8 +39,42 @@ impl Node {
         let Some(service) = self.slices.pop_front() else { return };
         let min = Duration::from_nanos(took.as_nanos() / 2);
         let max = due.map_or(SLICE_MAX, |due| due.since(now + took)).max(min).min(SLICE_MAX);
-        let slice = Slice { elapsed, has_input, min, max };
+        let slice = Slice { elapsed, has_input, min, max, free_workers: self.workers.free() };
         self.services.notify(ServiceId::new(service), Event::Slice(slice), now);
+        self.pending = Pending::Anything;
+    }
+
+    pub(super) fn lend_job(&mut self, lender: Lender, job: Box<dyn Job>) {
+        self.workers.submit(lender, job);
+        self.begin_job();
+    }
+
+    fn begin_job(&mut self) {
+        self.outputs
+            .extend(self.workers.poll_job().map(|(processor, job)| Output::Job(processor, job)));
+    }
+
+    /// Takes back the job of an [`Output::Job`], which `took` so long on its processor.
+    ///
+    /// # Panics
+    /// If that processor had no job.
+    pub fn handle_job(
+        &mut self,
+        processor: usize,
+        job: Box<dyn Job>,
+        took: Duration,
+        now: Instant,
+    ) {
+        self.note_time(now);
+        match self.workers.take_back(processor, took).expect("the processor had a job") {
+            Lender::Service(service) => self.services.notify(service, Event::Workers(job), now),
+            Lender::Clients => {
+                let job = (job as Box<dyn Any>).downcast::<HandshakeJob>();
+                self.clients.handshakes().take_back(*job.expect("clients have no other jobs"));
+                self.has_moved = true;
+            }
+        }
+        self.begin_job();
         self.pending = Pending::Anything;
     }
 

@@ -8,6 +8,7 @@ use base::{Faults, Instant, Prng};
 use kv::service::ClientMemory;
 use kv::{KvMachine, KvService};
 use raft::NamedCommand;
+use replica::health::Monitor;
 use replica::members::LedgerGroup;
 use replica::{ReplicatedLog, Signed};
 use service::{Identity, Stop};
@@ -24,7 +25,6 @@ use super::{
 use crate::clients::Clients;
 use crate::commands::COMMANDS;
 use crate::hardware::Hardware;
-use crate::health::Monitor;
 use crate::machines::{ETCD, STORE};
 use crate::memory::MemoryPlan;
 use crate::services::{self, SERVICES, VERSION};
@@ -32,6 +32,7 @@ use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, Serving, State, Validator};
 use crate::statistics::MachineReport;
+use crate::workers::Workers;
 
 /// Error message for lease reads on a machine without a continuous clock.
 const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on while the machine is paused, \
@@ -117,6 +118,7 @@ impl Node {
             faults,
             services,
             slices: VecDeque::new(),
+            workers: Workers::new(hardware.processors),
             waiting: Waiting::default(),
             held: Held::default(),
             guard: guarding::Guard::default(),

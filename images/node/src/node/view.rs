@@ -46,6 +46,7 @@ impl Node {
             snapshot_activity: replica.snapshots(),
             messages_refused: replica.messages_refused(),
             machine: about.machine,
+            workers: &self.workers,
             memory: &about.memory,
             now,
             urls: self.clients.gate().nodes(),

@@ -4,7 +4,8 @@
 /// The parser accepts no setting that is missing here, so the list cannot fall behind.
 static LIST: &str = "coterie-settings: id cluster peers join format outside disk reads clock services path \
     mtu ring snapshot admission_ms upgrade wall_ms trace otlp otlp_encoding otlp_compression region zone \
-    resources labels http token_sha256 urls dns network boot links secure etcd_urls founding hosts ;";
+    resources labels http token_sha256 urls dns network boot links secure etcd_urls founding hosts \
+    processors ;";
 
 /// Whether this image has a setting, such as `coterie.id`.
 pub(super) fn is_known(key: &str) -> bool {

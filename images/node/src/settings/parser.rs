@@ -97,6 +97,7 @@ impl Settings {
             signs: None,
             path: None,
             ring_size: limits::RING_SIZE,
+            processors_max: limits::PROCESSORS_MAX,
             mtu: Settings::MTU_MAX,
             network: None,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
@@ -149,6 +150,11 @@ impl Settings {
             "coterie.ring" => {
                 let size = value.parse().ok().filter(|size| limits::is_ring_size(*size));
                 self.ring_size = size.ok_or("a power of two up to 1024")?;
+            }
+            "coterie.processors" => {
+                let count =
+                    value.parse().ok().filter(|it| (1..=limits::PROCESSORS_MAX).contains(it));
+                self.processors_max = count.ok_or("a number from 1 to 64")?;
             }
             "coterie.mtu" => {
                 let is_valid = |mtu: &u16| (Settings::MTU_MIN..=Settings::MTU_MAX).contains(mtu);

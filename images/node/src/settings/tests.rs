@@ -143,7 +143,7 @@ fn resources_and_labels_for_containers() {
     assert_eq!(offer(""), Ok(Offer::default()));
     let all = "coterie.resources=gpu-model:t4,gpu:16,cpu:8000,bandwidth:5 coterie.zone=a \
         coterie.labels=rack:r1,disk:ssd,zone:a coterie.region=eu";
-    let profile = containers_service::profile(&offer(all).unwrap(), 1, 2);
+    let profile = containers_service::profile(&offer(all).unwrap(), 4, 1, 2);
     assert_eq!((profile.capacity.amounts(), profile.capacity.gpus), ([8_000, 1, 2, 5], 16));
     assert_eq!(profile.gpu_model.unwrap().as_str(), "t4");
     let labels: Vec<_> =
@@ -210,4 +210,18 @@ fn later_sources_win_and_secrets_are_not_quoted() {
         error_of(&format!("coterie.key={}", "A".repeat(88))),
         "unknown setting 'coterie.key'"
     );
+}
+
+#[test]
+fn processors_can_be_limited_and_are_all_offered() {
+    let parse = |words: &str| Settings::parse(&format!("{GOOD} {words}"));
+    let limit =
+        |count: &str| parse(&format!("coterie.processors={count}")).map(|it| it.processors_max);
+    assert_eq!((limit("1"), limit("64"), parse("").unwrap().processors_max), (Ok(1), Ok(64), 64));
+    assert!(
+        ["0", "65", "-1", "all", "", "99999999999999999999"].iter().all(|it| limit(it).is_err())
+    );
+    let offered = |words| containers_service::profile(&parse(words).unwrap().offer, 4, 1, 1);
+    assert_eq!(offered("coterie.resources=bandwidth:1000").capacity.cpu_millis, 4_000);
+    assert_eq!(offered("coterie.resources=cpu:1000").capacity.cpu_millis, 1_000);
 }

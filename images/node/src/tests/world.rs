@@ -228,7 +228,7 @@ impl World {
         for id in &self.encrypted {
             // A connection whose handshake fails is closed.
             while self.machine.prepare(*id) == Need::Handshake
-                && self.machine.shake_hands(*id).is_ok()
+                && self.machine.shake_hands(*id, None).is_ok()
             {}
         }
         while self.machine.poll_stalled().is_some() {}

@@ -5,7 +5,6 @@
 extern crate alloc;
 
 mod terminal;
-#[cfg(feature = "smp")]
 mod workers;
 
 use alloc::collections::VecDeque;
@@ -61,7 +60,6 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
             let found = devices::on_pci(ports, &mut interrupts, |kind, device| {
                 keep_nic(kind, device, &mut first)
             });
-            #[cfg(feature = "smp")]
             if found.is_ok() && settings.offloading == Offloading::None {
                 workers::start_several(&mut first, settings.ring_size, &mut arena);
             }

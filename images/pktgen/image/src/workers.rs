@@ -15,7 +15,7 @@ use pktgen::tcp::Tcp;
 use pktgen::{BURST, Worker};
 use platform::clock::Clock;
 use platform::idle::Idle;
-use platform::processors::{PROCESSORS_MAX, Processors};
+use platform::processors::Processors;
 use platform::{devices, memory};
 use pool::{PAGE_BYTES, Region};
 use virtio::net::{LinkState, MultiQueueConfig, MultiQueueNet, NetConfig, NicPair, Outgoing, Rss};
@@ -24,14 +24,12 @@ use virtio::transport::{PciDevice, PciDoorbell};
 use crate::terminal::Terminal;
 use crate::{CHECK_EVERY, ITERATIONS_BETWEEN_KEYS, cut_pool, refuse, seed};
 
-const _: () = assert!(PROCESSORS_MAX <= WORKERS_MAX);
-
 /// Memory for the buffers of all pairs; the rest of the memory accessible to devices is for rings.
 const PACKETS_BYTES: usize = memory::ARENA_MIN_BYTES as usize / 32 * 31;
 /// Memory for the two rings of a pair, which have at most the default size.
 const RINGS_BYTES: usize = 2 * 2 * PAGE_BYTES;
 const _: () = assert!(
-    PACKETS_BYTES + (PROCESSORS_MAX + 1) * RINGS_BYTES <= memory::ARENA_MIN_BYTES as usize,
+    PACKETS_BYTES + (WORKERS_MAX + 1) * RINGS_BYTES <= memory::ARENA_MIN_BYTES as usize,
     "rings have a place, too"
 );
 
@@ -41,16 +39,17 @@ const fn buffers_each(pairs: usize) -> usize {
     if part < PACKET_BUFFERS { part } else { PACKET_BUFFERS }
 }
 
-const _: () = assert!(buffers_each(PROCESSORS_MAX) >= 2 * BURST);
+const _: () = assert!(buffers_each(WORKERS_MAX) >= 2 * BURST);
 
 /// Starts a worker on each processor, and does not return, if there are several processors and the NIC can
 /// interrupt them. Otherwise the NIC is left in place, and the other processors stay halted.
+#[inline(never)]
 pub(crate) fn start_several(
     nic: &mut Option<PciDevice>,
     ring_size: u16,
     arena: &mut Option<Region>,
 ) {
-    let processors = Processors::start();
+    let (processors, _) = Processors::start(WORKERS_MAX);
     if let Some(mut nic) = nic.take_if(|nic| pairs(processors, nic) > 1) {
         if ring_size > RING_SIZE {
             refuse(&format_args!("with several processors pktgen.ring is at most {RING_SIZE}"));
@@ -109,7 +108,7 @@ fn start(
         workers.map(|(pair, worker)| EventLoop::new(processors, pair, worker, recall.clone()));
     let first = workers.next().expect("a NIC has a pair");
     for (processor, event_loop) in (1..).zip(workers) {
-        processors.run(processor, move |idle| event_loop.run(idle));
+        processors.run(processor, move || event_loop.run());
     }
     lead(nic, has_line, first)
 }
@@ -248,7 +247,8 @@ impl EventLoop {
         self.pair.disarm_interrupts();
     }
 
-    fn run(mut self, mut idle: Idle) {
+    fn run(mut self) {
+        let mut idle = Idle::new(self.clock);
         loop {
             if !self.step() {
                 continue;

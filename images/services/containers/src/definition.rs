@@ -39,6 +39,7 @@ pub const DEFINITION: Definition = Definition {
         Capability::Network,
         Capability::Secrets,
         Capability::Slice,
+        Capability::Workers,
     ],
     machine: Some(MachineDefinition {
         id: StateMachineId(SCHEDULE),
@@ -195,7 +196,7 @@ pub const DEFINITION: Definition = Definition {
         let found = partition::find_partitions(disk.front, disk.sectors, &disk.partitions);
         disk.partitions.extend(found);
     },
-    check_offer: |offer| profile(offer, 0, 0).validate(),
+    check_offer: |offer| profile(offer, 1, 0, 0).validate(),
     ..Definition::new("schedule", service::Area::Containers, ServiceId::new(7), |start| {
         Ok(Some(Box::new(Containers::new(&start))))
     })

@@ -20,6 +20,7 @@ use sched::{Epoch, NodeKey};
 use service::{Effect, Outcome, Owner};
 
 use super::callees::Callee;
+use super::custody::Deferred;
 use super::ids::{ProgramStream, RunId};
 use super::keys::{Access, DENIED};
 use super::outbox::{Awaited, Outbox};
@@ -128,6 +129,9 @@ impl Containers {
     /// Gives a program the outcome of its read or write.
     pub(super) fn answer_access(&mut self, access: Access, outcome: Outcome, now: Instant) {
         let Some(run) = self.runs.touch(access.run) else { return };
+        if run.process.is_lent() {
+            return run.process.defer(Deferred::Access(access, outcome));
+        }
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         let outcome = match outcome {
             Outcome::Executed(_) if is_owner || run.assignment.keeps_running() => outcome,
@@ -152,11 +156,14 @@ impl Containers {
     }
 
     /// Opens a stream to a service, if the read has succeeded and shows its program as the owner.
-    pub(super) fn finish_opening(&mut self, id: RunId, stream: wasi::StreamId, outcome: &Outcome) {
+    pub(super) fn finish_opening(&mut self, id: RunId, stream: wasi::StreamId, outcome: Outcome) {
+        if let Some(run) = self.runs.get_mut(id).filter(|run| run.process.is_lent()) {
+            return run.process.defer(Deferred::Opening(stream, outcome));
+        }
         let service = self.fences.opening.remove(&(id, stream));
         let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
-        if is_owner && *outcome == Outcome::Readable {
+        if is_owner && outcome == Outcome::Readable {
             self.tunnels.call(ProgramStream { epoch: run.assignment.epoch, stream }, service);
         } else {
             run.process.streams_mut().abort(stream);

@@ -9,7 +9,9 @@ mod arguments;
 mod assignment;
 mod callees;
 mod checks;
+mod custody;
 mod definition;
+mod execution;
 mod fencing;
 mod following;
 mod health;
@@ -154,7 +156,8 @@ impl Containers {
         let own = all.filter(|it| it.kind == partition::VOLUME.kind).map(|it| it.first..it.end());
         let blocks = images.map_or(start.blocks, |images| &images.blocks).clone();
         let store = Store::on(&Vec::from_iter(own), blocks, DISK_TAG);
-        let profile = profile(start.offer, memory_bytes, store.capacity_bytes()).into();
+        let profile =
+            profile(start.offer, start.processors, memory_bytes, store.capacity_bytes()).into();
         let config =
             sched::Config { id: id.into(), boot: seed, profile, capacities: Capacities::NODE };
 
@@ -280,10 +283,12 @@ impl Containers {
     }
 }
 
-/// What the node tells the scheduler, if it has so much memory and disk space for containers.
-pub fn profile(offer: &Offer, memory_bytes: u64, storage_bytes: u64) -> Profile {
+/// What the node tells the scheduler, if it has so many processors, and so much memory and disk space for
+/// containers.
+pub fn profile(offer: &Offer, processors: usize, memory_bytes: u64, storage_bytes: u64) -> Profile {
+    let cpu_millis = offer.cpu_millis.unwrap_or(1_000 * processors as u64);
     let basics =
-        ResourceRequirement::new(offer.cpu_millis, memory_bytes, offer.bandwidth_bytes_per_second);
+        ResourceRequirement::new(cpu_millis, memory_bytes, offer.bandwidth_bytes_per_second);
     let capacity = ResourceRequirement { storage_bytes, gpus: offer.gpus, ..basics };
     Profile { capacity, gpu_model: offer.gpu_model.clone(), labels: offer.labels.clone() }
 }
@@ -338,6 +343,7 @@ impl Service for Containers {
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => self.handle_date(origin),
             Event::Slice(slice) => self.handle_slice(slice, now),
+            Event::Workers(job) => self.handle_job(job, now),
             Event::Network(event) => self.handle_network(event, now),
             _ => {}
         }
@@ -414,7 +420,7 @@ impl Service for Containers {
                 self.answer_access(access, outcome, now);
             }
             (Some(Awaited::Open { run, stream }), outcome) => {
-                self.finish_opening(run, stream, &outcome)
+                self.finish_opening(run, stream, outcome)
             }
             (Some(Awaited::Loan), _) => self.memory.handle_lent(),
             (Some(Awaited::Registration(listener)), outcome) => {

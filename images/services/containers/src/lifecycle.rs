@@ -206,7 +206,7 @@ impl Containers {
         self.runs.follow_lease(self.scheduler.has_lease(now), now);
         let Some((id, run)) = self.runs.poll_touched() else { return false };
         let epoch = run.assignment.epoch;
-        if run.is_frozen {
+        if run.is_frozen || run.process.is_lent() {
             self.runs.schedule(id);
             return true;
         }
@@ -327,6 +327,8 @@ impl Containers {
         self.tunnels.calls.cancel(*epoch, None);
         self.tunnels.program_ends.spans.forget(*epoch);
         self.fences.forget(id);
+        self.tunnels.handle_return(*epoch);
+        self.runs.release(id, run);
         self.is_state_changed = true;
     }
 

@@ -18,6 +18,7 @@ use telemetry::Probe;
 use trace::SpanContext;
 
 use super::assignment::Assignment;
+use super::custody::Custody;
 use super::outbox::Outbox;
 use super::runs::{RunningReplica, RunningReplicas};
 use super::tunnels::ProgramEnds;
@@ -54,9 +55,10 @@ impl Logs {
         self.logs.insert(origin, log);
     }
 
-    /// Appends what a program has printed since the last call.
+    /// Appends what a program has printed since the last call, unless its process is lent.
     pub(super) fn take_output(&mut self, run: &mut RunningReplica, ends: &ProgramEnds) {
-        let output = run.process.log();
+        let Custody::Here(process) = &run.process else { return };
+        let output = process.log();
         while let (offset, bytes @ [_, ..]) = output.read(run.logged) {
             if offset > run.logged {
                 self.logs.entry(run.assignment.origin).or_default().skip(offset - run.logged);

@@ -5,8 +5,8 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 
 use base::LiteMap;
 use blobs::Store;
@@ -37,14 +37,14 @@ pub(super) enum Failure {
 /// A program that is ready to run.
 struct Loaded {
     /// Each replica that runs the program has a reference.
-    program: Rc<Program>,
+    program: Arc<Program>,
     /// The memory that a large program has borrowed; 0 for a small one.
     borrowed_bytes: usize,
 }
 
 impl Loaded {
     fn is_running(&self) -> bool {
-        Rc::strong_count(&self.program) > 1
+        Arc::strong_count(&self.program) > 1
     }
 
     fn heap_bytes(&self) -> usize {
@@ -81,7 +81,7 @@ impl Programs {
         Programs { budget_bytes, loaded: LiteMap::new(), loads: [None, None] }
     }
 
-    pub(super) fn get(&self, digest: &Digest) -> Option<Rc<Program>> {
+    pub(super) fn get(&self, digest: &Digest) -> Option<Arc<Program>> {
         self.loaded.get(digest).map(|loaded| loaded.program.clone())
     }
 
@@ -150,10 +150,10 @@ impl Programs {
         let Load { digest, borrowed_bytes, local_bytes, translator, hasher, .. } =
             place.take_if(|load| !load.advance(store))?;
         let failure = match (translator.and_then(|it| it.finish()), hasher.map(Hasher::finish)) {
-            (Ok(module), _) if module.digest() == digest => match Program::new(Rc::new(module)) {
+            (Ok(module), _) if module.digest() == digest => match Program::new(Arc::new(module)) {
                 Ok(program) => {
                     self.loaded
-                        .insert(digest, Loaded { program: Rc::new(program), borrowed_bytes });
+                        .insert(digest, Loaded { program: Arc::new(program), borrowed_bytes });
                     return None;
                 }
                 Err(error) => Failure::Rejected(error.to_string()),

@@ -82,12 +82,7 @@ impl Containers {
             Operation::PutImage if !self.has_partition => return Err(NO_PARTITION),
             Operation::PutImage => self.uploads.handle_part(id, &request, &mut self.outbox)?,
             Operation::ReadBlock => self.read_block(id, &request)?,
-            Operation::Snapshot => {
-                let may_begin = self.uploads.is_idle();
-                let part =
-                    self.snapshots.handle_request(&request, &mut self.runs, may_begin, now)?;
-                self.outbox.respond(id, part);
-            }
+            Operation::Snapshot => self.take_snapshot(id, request, now)?,
             // Only a read tells which revision it means.
             Operation::Change(Change::RollBack) => self.catch_up(id, request),
             Operation::Change(_) => self.begin_change(id, request)?,

@@ -2,8 +2,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant, LiteMap};
@@ -14,6 +14,8 @@ use wasm::Trap;
 
 use super::assignment::Assignment;
 use super::checks::Check;
+use super::custody::{Custody, Deferred};
+use super::execution::Expense;
 use super::identities::OpenSecret;
 use super::ids::RunId;
 use super::limits::{self, RAISE_MEMORY, limits_of};
@@ -31,7 +33,7 @@ pub(super) struct Termination {
 /// The program of a replica, and what the node knows about it.
 pub(super) struct RunningReplica {
     pub(super) assignment: Assignment,
-    pub(super) process: Process,
+    pub(super) process: Custody,
     pub(super) check: Check,
     /// Whether the program counts as unhealthy, whatever its check says.
     pub(super) is_suspect: bool,
@@ -63,6 +65,8 @@ pub(super) struct RunningReplica {
     pub(super) store_calls: Vec<(wasi::Ticket, trace::OpenSpan)>,
     /// The length of the slices that the program has had on this node.
     pub(super) cpu_time: Duration,
+    /// Whether the program's last turn was long enough for a worker.
+    pub(super) has_long_turns: bool,
     /// The program's place among the [`Turns`].
     pub(super) virtual_time: Instant,
     /// Invariant: whether the run is in [`RunningReplicas::turns`].
@@ -75,7 +79,7 @@ impl RunningReplica {
     pub(super) fn new(assignment: Assignment, process: Process, now: Instant) -> RunningReplica {
         RunningReplica {
             assignment,
-            process,
+            process: Custody::Here(process),
             check: Check::new(now),
             is_suspect: false,
             has_failed_trial: false,
@@ -92,6 +96,7 @@ impl RunningReplica {
             rests_until: None,
             store_calls: Vec::new(),
             cpu_time: Duration::ZERO,
+            has_long_turns: false,
             virtual_time: Instant::ORIGIN,
             is_queued: false,
             due: None,
@@ -106,15 +111,15 @@ impl RunningReplica {
         }
     }
 
-    /// Accounts for a slice of this length, in which the program has used so much fuel.
+    /// Accounts for a turn of the program.
     ///
-    /// Its CPU limit is charged the lesser of the two, so a thousandth of a processor is a thousandth of the
-    /// time on a fast machine, and a slow machine does not make the program slower than it is anyway.
-    pub(super) fn charge(&mut self, time: Duration, fuel: u64) {
+    /// Its CPU limit is charged the lesser of time and fuel, so a thousandth of a processor is a thousandth
+    /// of the time on a fast machine, and a slow machine does not make the program slower than it is anyway.
+    pub(super) fn charge(&mut self, Expense { time, slices, fuel }: Expense) {
         self.process.refund_fuel(fuel.saturating_sub(limits::fuel_worth(time)));
         self.cpu_time = self.cpu_time + time;
         self.virtual_time +=
-            turns::cost(time, self.assignment.revision.template.resources.cpu_millis);
+            turns::cost(time, slices, self.assignment.revision.template.resources.cpu_millis);
     }
 
     pub(super) fn may_execute(&self) -> bool {
@@ -123,6 +128,12 @@ impl RunningReplica {
 
     pub(super) fn is_over_memory(&self) -> bool {
         self.memory_bytes() > self.assignment.memory_max_bytes()
+    }
+
+    /// What the replica's limit leaves to its process.
+    pub(super) fn usage_max_bytes(&self) -> u64 {
+        let limit = self.assignment.memory_max_bytes();
+        limit.saturating_sub(limits::overhead_bytes(limit))
     }
 
     /// The memory that counts towards the replica's limit.
@@ -181,7 +192,9 @@ pub(super) struct RunningReplicas {
     runs: BTreeMap<RunId, RunningReplica>,
     /// Invariant: each run is here under its epoch, and nothing else.
     by_epoch: LiteMap<Epoch, RunId>,
-    /// Invariant: the memory that all runs may use.
+    /// The runs that were removed while their processes were lent.
+    discarded: Vec<(RunId, RunningReplica)>,
+    /// Invariant: the memory that all runs may use, including the discarded ones.
     reserved_bytes: u64,
     last_id: RunId,
     /// The runs that can execute. It may still contain some that were removed.
@@ -200,7 +213,7 @@ impl RunningReplicas {
     pub(super) fn start(
         &mut self,
         assignment: Assignment,
-        program: Rc<Program>,
+        program: Arc<Program>,
         seed: [u8; 32],
         secrets: &[OpenSecret<'_>],
         unix_nanos: u64,
@@ -265,6 +278,26 @@ impl RunningReplicas {
         Some(run)
     }
 
+    /// Drops a run that was removed. If its process is lent, that keeps its memory until it has returned.
+    pub(super) fn release(&mut self, id: RunId, run: RunningReplica) {
+        if run.process.recall() {
+            self.reserved_bytes += run.assignment.memory_max_bytes();
+            self.discarded.push((id, run));
+        }
+    }
+
+    /// The run of a process that has returned, if that run has been removed.
+    pub(super) fn take_discarded(&mut self, id: RunId) -> Option<RunningReplica> {
+        let (_, run) = self.discarded.swap_remove(self.discarded.iter().position(|it| it.0 == id)?);
+        self.reserved_bytes -= run.assignment.memory_max_bytes();
+        Some(run)
+    }
+
+    /// Asks for the process of this epoch if it is lent, and returns its run then.
+    pub(super) fn recall(&self, epoch: Epoch) -> Option<&RunningReplica> {
+        self.runs.get(&self.of_epoch(epoch)?).filter(|run| run.process.recall())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -302,12 +335,16 @@ impl RunningReplicas {
             return false;
         }
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
-        for id in ids {
-            if let Some(run) = self.touch(id) {
-                run.process.handle_calendar(unix_nanos, now);
-            }
-        }
+        ids.into_iter().for_each(|id| self.set_calendar(id, unix_nanos, now));
         true
+    }
+
+    pub(super) fn set_calendar(&mut self, id: RunId, unix_nanos: u64, now: Instant) {
+        match self.touch(id).map(|run| &mut run.process) {
+            Some(Custody::Here(process)) => process.handle_calendar(unix_nanos, now),
+            Some(lent) => lent.defer(Deferred::Calendar),
+            None => {}
+        }
     }
 
     /// Without a lease, programs neither execute nor are checked, except for those that keep running.
@@ -318,6 +355,7 @@ impl RunningReplicas {
         for (id, run) in self.runs.iter_mut().filter(|(_, it)| !it.assignment.keeps_running()) {
             let since = core::mem::replace(&mut run.suspended_at, (!has_lease).then_some(now));
             run.check.postpone(now.since(since.unwrap_or(now)));
+            run.process.recall();
             self.touched.insert(*id);
         }
     }
@@ -345,7 +383,7 @@ impl RunningReplicas {
     /// Queues a run that can execute, and sets its timer.
     pub(super) fn schedule(&mut self, id: RunId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
-        let may_run = run.may_execute();
+        let may_run = run.may_execute() && !run.process.is_lent();
         let is_runnable = may_run && run.process.status() == Status::Runnable;
         if is_runnable && run.rests_until.is_none() && !run.is_queued {
             run.is_queued = true;
@@ -388,11 +426,15 @@ impl RunningReplicas {
     }
 
     /// The run whose turn it is.
-    pub(super) fn next_turn(&mut self) -> Option<&mut RunningReplica> {
+    pub(super) fn next_turn(&mut self) -> Option<(RunId, &mut RunningReplica)> {
         let id = core::iter::from_fn(|| self.turns.pop()).find(|id| self.runs.contains_key(id))?;
-        let run = self.touch(id)?;
+        let run = self.runs.get_mut(&id)?;
+        self.touched.insert(id);
         run.is_queued = false;
         run.rests_until = None;
-        Some(run)
+        if let Some(due) = run.due.take() {
+            self.timers.remove(&(due, id));
+        }
+        Some((id, run))
     }
 }

@@ -1,4 +1,8 @@
 //! Fills the slices that the node can spare: programs and the translation of images take turns.
+//! A program that has much to do spends its turn on a worker, if one is free.
+
+use alloc::boxed::Box;
+use core::any::Any;
 
 use base::limits::CONTAINER_SLICE_FUEL;
 use base::{Duration, Instant};
@@ -6,9 +10,15 @@ use service::{Effect, Slice};
 use wasi::Status;
 
 use super::Containers;
+use super::custody::Deferred;
+use super::execution::{Bounds, Execution, Expense};
+use super::runs::RunningReplica;
 
 /// The clock is read after so much fuel.
 const STEP_FUEL: u64 = CONTAINER_SLICE_FUEL / Slice::SIMULATED_STEPS;
+/// A turn with less fuel is not worth waking a worker, and then the first processor. Unlike a time, this
+/// holds with and without emulation.
+const SHORT_TURN_FUEL: u64 = 8 * STEP_FUEL;
 /// The clock is read after so much of an image was translated.
 pub(super) const STEP_BYTES: usize = 2 * 1_024;
 
@@ -38,28 +48,81 @@ impl Containers {
         });
     }
 
-    /// Lets the next program execute, if this node still owns it.
+    /// Lets the next program execute if this node still owns it: here, or on a worker.
     fn execute(&mut self, slice: Slice<'_>, now: Instant) {
-        let Some(run) = self.runs.next_turn() else { return };
+        let Some((id, run)) = self.runs.next_turn() else { return };
         let epoch = run.assignment.epoch;
         if !run.may_execute() || !self.scheduler.may_run(epoch, now) {
             return;
         }
-        let is_throttled = run.rest > Duration::ZERO;
-        let mut steps = 0;
-        let fuel = STEP_FUEL;
+        let step_fuel = STEP_FUEL;
         #[cfg(feature = "slicing")]
-        let fuel = self.slicer.fuel(fuel, epoch, self.scheduler.has_lease(now));
-        let fuel_before = run.process.fuel_used();
-        let used = slice.fill(&mut || {
-            steps += 1;
-            // A fast machine writes megabytes in a slice: too much for the limit, and for a migration.
-            run.process.run(fuel, now) == Status::Runnable
-                && !run.process.log().has_many_causes_since(run.logged)
-                && (steps % Slice::SIMULATED_STEPS > 0 || !is_throttled && !run.is_over_memory())
-        });
-        run.charge(used, run.process.fuel_used() - fuel_before);
+        let step_fuel = self.slicer.fuel(step_fuel, epoch, self.scheduler.has_lease(now));
+        let usage_max_bytes = run.usage_max_bytes();
+        let mut bounds =
+            Bounds { step_fuel, steps_max: u64::MAX, logged: run.logged, usage_max_bytes };
+        // Copies need the process at any time. And input that waits for it must not find it gone again.
+        let may_lend = slice.free_workers > 0
+            && !run.is_leaving
+            && !self.snapshots.is_of(id)
+            && !self.tunnels.has_work();
+        if may_lend
+            && run.has_long_turns
+            && let Some((process, recall)) = run.process.lend()
+        {
+            let expense = Expense::default();
+            let job = Execution { run: id, process, bounds, recall, lent_at: now, expense };
+            return self.outbox.effects.push_back(Effect::Workers(Box::new(job)));
+        }
+        let is_throttled = run.rest > Duration::ZERO;
+        if is_throttled {
+            bounds.steps_max = Slice::SIMULATED_STEPS;
+        } else if may_lend {
+            bounds.steps_max = SHORT_TURN_FUEL / STEP_FUEL;
+        }
+        let mut expense = Expense::default();
+        bounds.execute(&mut run.process, slice, &mut expense, now);
+        end_turn(run, expense);
         run.rests_until = is_throttled.then(|| now + run.rest);
         self.tunnels.program_ends.handle_slice(epoch);
     }
+
+    /// Takes a process back from its worker, and gives it the inputs that have waited.
+    pub(super) fn handle_job(&mut self, job: Box<dyn Any>, now: Instant) {
+        let Ok(job) = job.downcast::<Execution>() else { return };
+        let Execution { run: id, process, expense, .. } = *job;
+        let mut discarded = self.runs.take_discarded(id);
+        let Some(run) = discarded.as_mut().or_else(|| self.runs.touch(id)) else { return };
+        let deferred = run.process.take_back(process);
+        end_turn(run, expense);
+        self.logs.take_output(run, &self.tunnels.program_ends);
+        let epoch = run.assignment.epoch;
+        self.is_state_changed |= discarded.is_some();
+        #[cfg(feature = "slicing")]
+        if self.slicer.forgets_tunnels() {
+            return;
+        }
+        self.tunnels.handle_return(epoch);
+        self.migrations.handle_return(epoch);
+        for input in deferred {
+            match input {
+                Deferred::Access(access, outcome) => self.answer_access(access, outcome, now),
+                Deferred::Opening(stream, outcome) => self.finish_opening(id, stream, outcome),
+                Deferred::Snapshot(id, request) => {
+                    let result = self.take_snapshot(id, *request, now);
+                    self.conclude(id, result);
+                }
+                Deferred::Calendar => {
+                    let unix_nanos = self.origin_unix_nanos.saturating_add(now.as_nanos());
+                    self.runs.set_calendar(id, unix_nanos, now);
+                }
+            }
+        }
+    }
+}
+
+fn end_turn(run: &mut RunningReplica, expense: Expense) {
+    run.charge(expense);
+    run.has_long_turns =
+        expense.fuel >= SHORT_TURN_FUEL || run.process.status() == Status::Runnable;
 }

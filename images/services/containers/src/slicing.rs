@@ -49,16 +49,19 @@ pub enum ContainerMutant {
     ThawsWithoutLog,
     /// A node resets the tunnels that it does not know, whichever epoch they are for.
     ResetsAnyEpoch,
+    /// The tunnels and calls that have waited for a lent process are not told of its return.
+    ForgetsWaitingTunnels,
 }
 
 impl ContainerMutant {
     /// All mutants.
-    pub const ALL: [ContainerMutant; 5] = [
+    pub const ALL: [ContainerMutant; 6] = [
         Self::WritesWithoutFence,
         Self::RepeatsRequests,
         Self::CommitsEarly,
         Self::ThawsWithoutLog,
         Self::ResetsAnyEpoch,
+        Self::ForgetsWaitingTunnels,
     ];
 }
 
@@ -176,6 +179,10 @@ impl Slicer {
         self.mutant == Some(ContainerMutant::WritesWithoutFence)
     }
 
+    pub(super) fn forgets_tunnels(&self) -> bool {
+        self.mutant == Some(ContainerMutant::ForgetsWaitingTunnels)
+    }
+
     pub(super) fn commits_early(&self) -> bool {
         self.mutant == Some(ContainerMutant::CommitsEarly)
     }
@@ -236,7 +243,7 @@ impl Containers {
         {
             return;
         }
-        run.process = copy(run, now);
+        *run.process = copy(run, now);
         slicer.report.restores += 1;
         if slicer.mutant == Some(ContainerMutant::RepeatsRequests) {
             return self.take_outputs(id, now);

@@ -9,10 +9,12 @@ use core::fmt::Write;
 use base::limits::CONTAINER_SNAPSHOT_IDLE_MAX_MS;
 use base::{Duration, Instant};
 use sched::Epoch;
-use service::{ErrorCode, Response, ServiceError};
+use service::{ErrorCode, RequestId, Response, ServiceError};
 use telemetry::Probe;
 use wasi::Capture;
 
+use super::Containers;
+use super::custody::Deferred;
 use super::ids::RunId;
 use super::requests::binary;
 use super::runs::{RunningReplica, RunningReplicas};
@@ -49,6 +51,18 @@ pub(super) struct Snapshots {
     probe: Probe,
 }
 
+/// The run of which a request wants a snapshot.
+fn subject(request: &Request, runs: &RunningReplicas) -> Result<RunId, ServiceError> {
+    let name = request.name()?;
+    let Parameters { replica: number, .. } = request.parameters;
+    let wanted = runs.all().filter(|run| {
+        let replica = &run.assignment.replica;
+        replica.container == name && (number == 0 || number == u64::from(replica.number))
+    });
+    let run = wanted.min_by_key(|run| run.assignment.replica.number).ok_or(NOT_HERE)?;
+    runs.of_epoch(run.assignment.epoch).ok_or(NOT_HERE)
+}
+
 impl Snapshots {
     pub(super) fn new(probe: Probe, seed: u64) -> Snapshots {
         Snapshots { current: None, next: seed >> 32, probe }
@@ -58,28 +72,28 @@ impl Snapshots {
         self.current.is_none()
     }
 
-    /// Begins a snapshot or continues it, and returns a part.
-    pub(super) fn handle_request(
+    /// Whether a snapshot of this run is being taken.
+    pub(super) fn is_of(&self, run: RunId) -> bool {
+        self.current.as_ref().is_some_and(|snapshot| snapshot.run == run)
+    }
+
+    /// Begins a snapshot of a process that is not lent, or continues it, and returns a part.
+    fn handle_request(
         &mut self,
         request: &Request,
         runs: &mut RunningReplicas,
         may_begin: bool,
         now: Instant,
     ) -> Result<Response, ServiceError> {
-        let name = request.name()?;
-        let Parameters { replica: number, next, .. } = request.parameters;
+        let next = request.parameters.next;
         if next == 0 {
-            let wanted = runs.all().filter(|run| {
-                let replica = &run.assignment.replica;
-                replica.container == name && (number == 0 || number == u64::from(replica.number))
-            });
-            let run = wanted.min_by_key(|run| run.assignment.replica.number).ok_or(NOT_HERE)?;
+            let id = subject(request, runs)?;
+            let run = runs.get_mut(id).ok_or(NOT_HERE)?;
             if !(may_begin && self.is_idle()) || run.is_leaving {
                 return Err(BUSY);
             }
-            let capture = Capture::new(&run.process);
-            let run = runs.of_epoch(run.assignment.epoch).ok_or(NOT_HERE)?;
-            self.current = Some(Snapshot { run, capture, until: now });
+            self.current =
+                Some(Snapshot { run: id, capture: Capture::new(&run.process), until: now });
         } else if next != self.next {
             return Err(GIVEN_UP);
         }
@@ -138,5 +152,27 @@ impl Snapshots {
         if let Some(run) = stalled.and_then(|snapshot| runs.touch(snapshot.run)) {
             run.resume(now);
         }
+    }
+}
+
+impl Containers {
+    /// Answers with a part of a snapshot, as soon as the program's process is at hand.
+    pub(super) fn take_snapshot(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        if request.parameters.next == 0
+            && let Some(run) = self.runs.get_mut(subject(&request, &self.runs)?)
+            && run.process.is_lent()
+        {
+            run.process.defer(Deferred::Snapshot(id, request.into()));
+            return Ok(());
+        }
+        let may_begin = self.uploads.is_idle();
+        let part = self.snapshots.handle_request(&request, &mut self.runs, may_begin, now)?;
+        self.outbox.respond(id, part);
+        Ok(())
     }
 }

@@ -21,9 +21,11 @@ const CHARGE_MAX: Duration = Duration::from_micros(2 * limits::SLICE_MAX_US);
 /// With this request, which is the default, virtual time passes as fast as real time.
 const UNIT_CPU_MILLIS: u64 = 50;
 
-/// What a slice of this length adds to the virtual time of a program with this request, which is at least 1.
-pub(super) fn cost(time: Duration, cpu_millis: u64) -> Duration {
-    Duration::from_nanos((time.min(CHARGE_MAX).as_nanos() * UNIT_CPU_MILLIS).div_ceil(cpu_millis))
+/// What so many slices of this total length add to the virtual time of a program with this request, which is
+/// at least 1.
+pub(super) fn cost(time: Duration, slices: u32, cpu_millis: u64) -> Duration {
+    let time = time.min(CHARGE_MAX.times(slices.into()));
+    Duration::from_nanos((time.as_nanos() * UNIT_CPU_MILLIS).div_ceil(cpu_millis))
 }
 
 /// The programs that can execute.

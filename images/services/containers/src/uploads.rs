@@ -4,7 +4,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 
 use base::limits::{SCHED_IMAGE_GRACE_MS, UPLOAD_IDLE_MAX_MS};
 use base::{Duration, Instant};
@@ -278,7 +278,7 @@ impl Upload {
             outbox.respond(part.id, Response::Http(Box::new(http::Response::text(NEXT_PART, ""))));
             self.stage = Stage::Receiving { until: now + IDLE_MAX };
         } else if let Some(translator) = self.translator.take() {
-            let module = Rc::new(translator.finish().map_err(invalid)?);
+            let module = Arc::new(translator.finish().map_err(invalid)?);
             let code_bytes = programs::bytes_to_borrow(module.heap_bytes(), budget_bytes);
             let digest = wasi::Program::new(module).map_err(invalid)?.module().digest();
             store

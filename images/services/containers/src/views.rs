@@ -41,7 +41,7 @@ const OF_REPLICAS: [ReplicaFigure; 9] = [
         kind: "counter",
         help: "Fuel that a replica has used.",
         column: "fuel",
-        value: |run| run.process.fuel_used(),
+        value: |run| run.process.usage().fuel,
     },
     ReplicaFigure {
         metric: "coterie_container_memory_bytes",

@@ -75,8 +75,16 @@ pub(super) fn lift_cpu_limit(template: &mut Template, given: Given) {
     }
 }
 
-/// A warning about a CPU limit that looks like a number of whole processors.
+/// A warning about a CPU limit that looks like a number of whole processors, or about a request that a
+/// replica cannot use.
 pub(super) fn cpu_warning(name: &str, template: &Template) -> Option<String> {
+    let request = template.resources.cpu_millis;
+    if request > 1_000 {
+        return Some(format!(
+            "warning: container '{name}' reserves {request} thousandths of a processor for each replica, \
+             but a replica has one thread, and uses at most 1000; run more replicas instead"
+        ));
+    }
     let millis = template.cpu_max_millis().filter(|it| *it <= MISTAKEN_CPU_MAX_MILLIS)?;
     Some(format!(
         "warning: container '{name}' gets only 0.{millis} % of a processor, because CPU is counted in \
@@ -173,6 +181,8 @@ mod tests {
             template.resources.cpu_millis = cpu_millis;
             cpu_warning("web", &template)
         };
+        assert!(warning(1_001, None).is_some_and(|it| it.contains("one thread")));
+        assert_eq!(warning(1_000, Some(4_000)), None);
         assert!(warning(1, None).unwrap().contains("'web' gets only 0.1 % of a processor"));
         assert_eq!([warning(5, None), warning(1, Some(0))], [None, None]);
     }

@@ -1,7 +1,7 @@
 <domain type='@DOMAIN@'>
   <name>@NAME@</name>
   <memory unit='MiB'>@MEMORY_MIB@</memory>
-  <vcpu>1</vcpu>
+  <vcpu>@CPUS@</vcpu>
   <os><type arch='x86_64' machine='q35'>hvm</type><boot dev='hd'/></os>
   <features><acpi/><apic/></features>
   <cpu mode='@CPU@'/>

@@ -93,6 +93,7 @@ impl<'a> Writer<'a> {
             ("@MAC@", node.mac.clone()),
             ("@TAP@", format!("cot{}", &node.mac.replace(':', "")[2..])),
             ("@BRIDGE@", request.machines.bridge.as_deref().unwrap_or(bridge).into()),
+            ("@CPUS@", request.options.cpus.unwrap_or(1).to_string()),
             ("@MEMORY_MIB@", request.memory_mib().to_string()),
             ("@DISK_MIB@", request.disk_mib().to_string()),
             ("@DOMAIN@", if is_emulated { "qemu" } else { "kvm" }.into()),

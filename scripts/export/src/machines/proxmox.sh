@@ -7,7 +7,8 @@ cd "$(dirname "$0")"
 id=${VMID:-$(pvesh get /cluster/nextid)}
 qm create "$id" --name @NAME@ --ostype l26 --onboot 1 --memory @MEMORY_MIB@ --balloon 0 --cpu x86-64-v2-AES \
     --scsihw virtio-scsi-single --scsi0 "${STORAGE:-local-lvm}:0,import-from=$PWD/disk.qcow2" \
-    --boot order=scsi0 --net0 virtio=@MAC@,bridge=@BRIDGE@ --rng0 source=/dev/urandom --serial0 socket
+    --boot order=scsi0 --net0 virtio=@MAC@,bridge=@BRIDGE@ --rng0 source=/dev/urandom --serial0 socket \
+    --cores @CPUS@
 rm disk.qcow2
 qm start "$id"
 echo "started @NAME@ as VM $id"

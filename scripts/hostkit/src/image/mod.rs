@@ -33,8 +33,6 @@ pub enum Image {
     Generator,
     /// Nodes that can be made Byzantine, for tests.
     Adversary,
-    /// The packet generator for several processors.
-    Smp,
 }
 
 /// Which of this command's images the nodes of a cluster boot.
@@ -117,7 +115,6 @@ pub fn build(image: Image) -> anyhow::Result<()> {
         Image::Release => &["--quietly", "--node"],
         Image::Generator => &["--quietly"],
         Image::Adversary => &["--quietly", "--adversary"],
-        Image::Smp => &["--quietly", "--smp"],
     };
     // Standard output is for the result of the command.
     let output = stderr().as_fd().try_clone_to_owned()?;

@@ -84,6 +84,10 @@ pub(super) fn nodes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D
     checked(from, options::check_nodes)
 }
 
+pub(super) fn cpus<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
+    checked(from, options::check_cpus)
+}
+
 pub(super) fn memory_mib<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     checked(from, options::check_memory)
 }
@@ -166,6 +170,8 @@ mod tests {
             ("# disks\ndisk-size = 15", 2, "16 to 65536 MiB"),
             ("memory = 31", 1, "32 to 32768 MiB"),
             ("port-base = 80", 1, "1024 to 59999"),
+            ("cpus = 0", 1, "1 to 64 processors"),
+            ("cpus = 65", 1, "1 to 64 processors"),
             ("ring-size = 0", 1, "a power of two up to 1024"),
             ("ring-size = 1000", 1, "a power of two up to 1024"),
             ("ring-size = 2048", 1, "a power of two up to 1024"),

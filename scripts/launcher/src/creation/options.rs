@@ -46,6 +46,10 @@ pub struct Options {
     /// Accelerator: auto (default), kvm or tcg
     #[arg(long, value_name = "NAME")]
     pub accel: Option<AccelOption>,
+    /// Processors of each node, up to 64 (default 1)
+    #[arg(long, value_name = "N", value_parser = number(check_cpus))]
+    #[serde(deserialize_with = "config::cpus")]
+    pub cpus: Option<u16>,
     /// Memory of each node, such as 128 or 1Gi (default: 256 for up to 8 local nodes, else 64)
     #[arg(long = "memory", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
@@ -157,6 +161,7 @@ impl Options {
             clients: self.clients.or(others.clients),
             machine: self.machine.or(others.machine),
             accel: self.accel.or(others.accel),
+            cpus: self.cpus.or(others.cpus),
             memory_mib: self.memory_mib.or(others.memory_mib),
             disk_mib: self.disk_mib.or(others.disk_mib),
             port_base: self.port_base.or(others.port_base),
@@ -182,6 +187,7 @@ impl Options {
 /// Checks the values that are set, so that mistakes are reported before an image is built.
 pub fn check(options: &Options) -> Result<(), String> {
     options.nodes.map(check_nodes).transpose()?;
+    options.cpus.map(check_cpus).transpose()?;
     options.memory_mib.map(check_memory).transpose()?;
     options.disk_mib.map(check_disk).transpose()?;
     options.port_base.map(check_port_base).transpose()?;
@@ -197,6 +203,12 @@ fn number(check: fn(u16) -> Result<u16, String>) -> ValueParser {
 /// Checks the number of nodes.
 pub fn check_nodes(nodes: u16) -> Result<u16, String> {
     within(nodes, 1..=NODES_MAX, || format!("a cluster can have 1 to {NODES_MAX} nodes"))
+}
+
+/// Checks the number of processors.
+pub(crate) fn check_cpus(cpus: u16) -> Result<u16, String> {
+    let most = limits::PROCESSORS_MAX as u16;
+    within(cpus, 1..=most, || format!("a node can have 1 to {most} processors"))
 }
 
 /// Checks the memory size.

@@ -95,9 +95,13 @@ pub fn board(description: &Description, image: &Path, ram: Ram) -> Vec<String> {
         }
         Accel::Kvm => add(&["-accel", "kvm", "-cpu", "host"]),
         Accel::Tcg => {
-            let accel = format!("tcg,thread=single,tb-size={TRANSLATION_CACHE_MIB}");
+            let threads = if description.cpus > 1 { "multi" } else { "single" };
+            let accel = format!("tcg,thread={threads},tb-size={TRANSLATION_CACHE_MIB}");
             add(&["-accel", &accel, "-cpu", "max"]);
         }
+    }
+    if description.cpus > 1 {
+        add(&["-smp", &description.cpus.to_string()]);
     }
     if description.counts_instructions {
         add(&COUNT_INSTRUCTIONS);

@@ -3,6 +3,7 @@
 mod isolation;
 mod many;
 mod pool;
+mod processors;
 pub(super) mod programs;
 mod serving;
 
@@ -24,7 +25,7 @@ const IMAGE_BEFORE_BYTES: f64 = 2_967_568.0;
 /// A request to a machine that was killed must not hide an instance that is ready.
 const GREETING_WITHIN: Duration = Duration::from_millis(500);
 
-pub const PARTS: [(&str, Measure); 7] = [
+pub const PARTS: [(&str, Measure); 8] = [
     ("start", serving::measure_start),
     ("requests", serving::measure_requests),
     ("pool", pool::measure),
@@ -32,6 +33,7 @@ pub const PARTS: [(&str, Measure); 7] = [
     ("isolation", isolation::measure),
     ("many", many::measure),
     ("programs", programs::measure),
+    ("processors", processors::measure),
 ];
 
 /// All figures of `scripts/bench containers`, for this image or else the ordinary one. A part that fails is

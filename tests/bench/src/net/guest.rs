@@ -7,8 +7,6 @@ use hostkit::image;
 
 const IMAGE: &str = "coterie-pktgen";
 const LINUX: &str = "peers/linux/kernel";
-/// The packet generator for machines with several processors; `scripts/image --smp` builds it.
-const SMP_IMAGE: &str = "coterie-pktgen-smp";
 
 /// The clock of a machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,7 +22,7 @@ pub(super) enum Pace {
 pub(super) enum Guest<'a> {
     /// Our packet generator.
     Ours(Pace),
-    /// The SMP packet generator, with this number of processors and queue pairs.
+    /// Our packet generator with this number of processors and queue pairs.
     Several(usize),
     /// Our packet generator with these TCP offloads (`pktgen.offloads`).
     Offloading(&'a str),
@@ -83,8 +81,7 @@ pub(super) fn kernel(guest: Guest<'_>) -> Result<Vec<OsString>> {
     let target = image::root()?.join("target");
     let linux = "console=ttyS0 quiet net.ifnames=0 mitigations=off";
     let (kernel, line) = match guest {
-        Guest::Ours(_) | Guest::Packed => (IMAGE, None),
-        Guest::Several(_) => (SMP_IMAGE, None),
+        Guest::Ours(_) | Guest::Packed | Guest::Several(_) => (IMAGE, None),
         Guest::Offloading(what) => (IMAGE, Some(format!("pktgen.offloads={what}"))),
         Guest::Ringed(size) => (IMAGE, Some(format!("pktgen.ring={size}"))),
         Guest::Linux(None) => (LINUX, Some(linux.into())),

@@ -190,8 +190,7 @@ impl Rig {
         let threads = if processors > 1 { "multi" } else { "single" };
         let mut command = Command::new("qemu-system-x86_64");
         command.args(["-accel", &format!("tcg,thread={threads},tb-size=32"), "-cpu", "max"]);
-        // The kernel reads the processors from a firmware table that has one entry per socket.
-        command.args(["-smp", &format!("{processors},sockets={processors}")]);
+        command.args(["-smp", &processors.to_string()]);
         command.args(["-m", &memory_mib.to_string(), "-M", "q35,memory-backend=m"]);
         let memory = format!("memory-backend-memfd,id=m,size={memory_mib}M,share=on");
         command.args(["-object", &memory, "-nodefaults", "-no-user-config"]);

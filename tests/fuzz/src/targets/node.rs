@@ -141,7 +141,7 @@ impl World {
             };
             match output {
                 Output::Transmit(Nic::Outside, frame) => self.hear(&frame),
-                Output::Transmit(Nic::Cluster, _) | Output::Answer(..) => {}
+                Output::Transmit(Nic::Cluster, _) | Output::Answer(..) | Output::Job(..) => {}
                 Output::Disk(request) => {
                     let completion = self.disk.serve(request);
                     self.node.handle_completion(completion, self.now);

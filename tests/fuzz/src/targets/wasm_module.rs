@@ -1,7 +1,7 @@
 //! WebAssembly binaries: however they arrive, they are refused for the same reason or become the same module,
 //! which keeps to its fuel, and reaches the same state in slices and through snapshots.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use wasm::{
     Chunks, ExternType, FUEL_OVERDRAFT_MAX, Instance, Limits, Module, Restorer, Stop, Translator,
@@ -27,7 +27,7 @@ pub(super) fn run(bytes: &[u8]) {
     assert_eq!(whole.as_ref().err(), in_pieces.as_ref().err());
     let (Ok(whole), Ok(in_pieces)) = (whole, in_pieces) else { return };
     assert!(whole.heap_bytes() <= LIMITS.translated_bytes);
-    let (whole, in_pieces) = (Rc::new(whole), Rc::new(in_pieces));
+    let (whole, in_pieces) = (Arc::new(whole), Arc::new(in_pieces));
     let Ok(mut plain) = Instance::new(whole.clone(), LIMITS) else { return };
     let mut moved = Instance::new(in_pieces.clone(), LIMITS).unwrap();
     let calls = whole.exports().filter_map(|export| match export.ty {

@@ -3,7 +3,7 @@
 //!
 //! The input is two bytes of fuel, after which the snapshot is taken, then positions (two bytes) and values.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use crypto::{DIGEST_BYTES, Digest};
 use wasm::{Instance, Module, Stop, Trap};
@@ -21,7 +21,8 @@ const HEADER_BYTES: usize = 52;
 
 pub(super) fn run(bytes: &[u8]) {
     thread_local! {
-        static MODULES: [Rc<Module>; 2] = PROGRAMS.map(|it| Rc::new(Module::translate(it, &LIMITS).unwrap()));
+        static MODULES: [Arc<Module>; 2] =
+            PROGRAMS.map(|it| Arc::new(Module::translate(it, &LIMITS).unwrap()));
     }
     let Some((fuel, changes)) = bytes.split_first_chunk() else { return };
     let module = MODULES.with(|modules| modules[usize::from(fuel[1] >> 7)].clone());

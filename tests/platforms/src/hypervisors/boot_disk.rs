@@ -140,8 +140,11 @@ pub fn firmwares(world: &mut World) -> Result<()> {
     for firmware in [BIOS, UEFI] {
         for (board, controller) in [("q35", BLK), ("q35", SCSI), ("pc", BLK), ("pc", SCSI)] {
             count += 1;
-            let options = format!("-M {board} {firmware} {drive} {controller}");
+            let processors = if controller == BLK { 1 } else { 2 };
+            let options = format!("-M {board} {firmware} {drive} {controller} -smp {processors}");
             let mut guest = bench.expect_start(bench.start(&options)?, count)?;
+            let found = bench.cluster.metric(1, "coterie_processors")?;
+            ensure!(found == processors, "it uses {found} processors: {}", guest.printed());
             guest.monitor()?.execute("system_powerdown", json!({}))?;
             wait::exit("it powers off", harness::TIMEOUT, &mut guest.qemu.0)?;
         }

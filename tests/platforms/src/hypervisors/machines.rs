@@ -8,7 +8,7 @@ use harness::resp;
 use launcher::machines::machine::EXIT_DEVICE;
 
 use super::lone::{Lone, Model};
-use super::{Q35, World, status_after};
+use super::{BARE, Q35, World, status_after};
 
 /// The portable types of Proxmox VE: `kvm64`, `x86-64-v2-AES` and `x86-64-v3`. None has RDRAND or FSGSBASE.
 const PORTABLE: [&str; 3] = [
@@ -51,6 +51,40 @@ pub fn processors(world: &mut World) -> Result<()> {
         Lone::start(&cluster, Model { options, ..Q35 })?.expect_start(count)?;
     }
     Ok(())
+}
+
+/// A node starts the processors that any kind of table lists, up to its limits.
+pub fn many_processors(world: &mut World) -> Result<()> {
+    let cluster = world.cluster()?;
+    Lone::prepare(&cluster)?;
+    let machines = [
+        (Model { options: "-smp 4", ..Q35 }, 4),
+        (Model { options: "-smp 6,sockets=2,cores=3", ..Q35 }, 6),
+        (Model { options: "-smp 2,sockets=32,cores=1,maxcpus=32", ..Q35 }, 2),
+        (Model { options: "-smp 2 -cpu kvm64 -device virtio-rng-pci", ..Q35 }, 2),
+        (Model { options: "-smp 8", words: "coterie.processors=3", ..Q35 }, 3),
+        (Model { options: "-smp 2", board: "pc", ..Q35 }, 2),
+        (Model { options: "-smp 3", board: "microvm", ..Q35 }, 3),
+        (Model { options: "-smp 3,sockets=3", ..BARE }, 3),
+        (Model { options: "-smp 64 -m 256", ..Q35 }, 64),
+        (Model { options: "-smp 100 -m 256", ..Q35 }, 64),
+    ];
+    for (count, (model, expected)) in (1..).zip(machines) {
+        let machine = Lone::start(&cluster, model)?;
+        machine.expect_start(count)?;
+        let found = cluster.metric(1, "coterie_processors")?;
+        ensure!(
+            found == expected,
+            "{found} processors instead of {expected}: {}",
+            machine.printed()
+        );
+    }
+    let machine = Lone::start(&cluster, Model { options: "-smp 64", ..Q35 })?;
+    machine.expect_start(machines.len() as u64 + 1)?;
+    let unused = 64 - cluster.metric(1, "coterie_processors")?;
+    let advice = format!("{unused} of the processors are not used: give the machine more memory");
+    ensure!(machine.printed().contains(&advice), "not '{advice}': {}", machine.printed());
+    machine.expect_power_off(0)
 }
 
 /// The node finds its disk among others wherever it is, writes to no other, and ignores words for Linux.

@@ -2,6 +2,7 @@
 
 use base::{Instant, NodeId};
 
+use super::workers::Finished;
 use crate::plan::Action;
 
 /// A future event.
@@ -11,6 +12,8 @@ pub(super) enum Event {
     Arrival { from: Option<NodeId>, to: NodeId, bytes: Vec<u8> },
     /// A disk operation completes.
     DiskDone { id: NodeId, boot: u64, operation: u64 },
+    /// A worker returns its job.
+    JobDone { id: NodeId, boot: u64, job: Finished },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
     /// A node gets the processor that it shares with the others.

@@ -19,6 +19,7 @@ mod script;
 mod steps;
 mod streams;
 mod time;
+mod workers;
 
 use std::collections::BTreeSet;
 

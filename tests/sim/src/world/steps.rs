@@ -50,9 +50,10 @@ impl World {
 
     fn handle(&mut self, event: Event) {
         let concerned = match &event {
-            Event::Arrival { to: id, .. } | Event::DiskDone { id, .. } | Event::Wake { id, .. } => {
-                Some(*id)
-            }
+            Event::Arrival { to: id, .. }
+            | Event::DiskDone { id, .. }
+            | Event::JobDone { id, .. }
+            | Event::Wake { id, .. } => Some(*id),
             _ => None,
         };
         if let Some(id) = concerned
@@ -77,6 +78,7 @@ impl World {
                 self.network.take_back(bytes);
             }
             Event::DiskDone { id, boot, operation } => self.finish(id, boot, operation),
+            Event::JobDone { id, boot, job } => self.return_job(id, boot, job),
             Event::Wake { id, at } => self.wake(id, at),
             Event::Client { client } => self.call(client),
             Event::Users => self.serve_users(),
@@ -262,6 +264,7 @@ impl World {
                     let boot = machine.boot;
                     self.queue.push(now + delay, Event::DiskDone { id, boot, operation });
                 }
+                Output::Job(processor, job) => self.run_job(id, processor, job),
                 Output::Console(text) => {
                     self.trace.take_console(&text);
                     self.note_refusal(&text);

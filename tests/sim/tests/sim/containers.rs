@@ -29,6 +29,7 @@ fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
         Kind::PagesRelayed,
         Kind::StreamsMoved,
         Kind::PipesMoved,
+        Kind::Jobs,
     ];
     assert!(seen.iter().all(|kind| counts.get(*kind) > 0), "\n{counts}");
     let unseen = [Kind::Takeovers, Kind::StreamsCut, Kind::MovesLosingNode, Kind::MovesTimedOut];

@@ -88,6 +88,8 @@ found! {
     a_reset_of_a_tunnel_that_has_moved:
         Bug::Containers(ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers),
         "cut without a fault";
+    a_tunnel_that_waits_for_a_process_that_has_returned:
+        Bug::Containers(ContainerMutant::ForgetsWaitingTunnels), Some(Profile::Containers), "liveness";
     a_subscriber_that_is_not_told_of_a_snapshot:
         Bug::Kv(kv::Mutant::SubscribersMissSnapshots), Some(Profile::Etcd), "subscribers";
     a_script_that_is_not_rolled_back:

@@ -67,7 +67,6 @@ pub fn offloads(_: &mut World) -> Result<()> {
 /// QEMU's NIC distributes flows among a machine's queue pairs. Each flow must stay on one pair.
 pub fn rss(_: &mut World) -> Result<()> {
     require_tap()?;
-    require_file("target/coterie-pktgen-smp", "the SMP image (scripts/image --smp)")?;
     let figures = bench(&["rss", "--smp", "--json"])?;
     let get = |name| number(&figures, name);
     let (frames, flows) = (

@@ -49,7 +49,6 @@ pub fn captured(_: &mut World) -> Result<()> {
 /// Two processors with a queue pair each. Frames of many flows arrive at both without loss, and those of a
 /// connection arrive at the processor that serves it. Idle processors sleep.
 pub fn queues(_: &mut World) -> Result<()> {
-    require_file("target/coterie-pktgen-smp", "the SMP image (scripts/image --smp)")?;
     let figures = bench(&["net", "--smp", "--quick", "--json"])?;
     let get = |name| number(&figures, name);
     ensure!(get("paced_sent")? > 0.0, "nothing was sent: {figures}");

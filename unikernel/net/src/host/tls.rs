@@ -3,7 +3,7 @@
 
 use alloc::boxed::Box;
 
-use tls::{RECORD_OVERHEAD_BYTES, Session};
+use tls::{RECORD_OVERHEAD_BYTES, Session, Step};
 
 use super::buffers::{Direction, SMALL_BYTES};
 use super::closing::Ending;
@@ -39,7 +39,7 @@ pub enum Need {
     Input,
     /// The client begins with TLS: call [`HostStack::start_tls`].
     Session,
-    /// The next step of the handshake: call [`HostStack::shake_hands`].
+    /// The next step of the handshake: call [`HostStack::shake_hands`] or [`HostStack::lend_step`].
     Handshake,
     /// Memory for a record.
     Memory,
@@ -146,9 +146,10 @@ impl HostStack {
 
     #[inline(never)]
     fn prepare_session(&mut self, id: ConnectionId) -> Need {
-        let Some(connection) =
-            self.connections.get_mut(&id).filter(|it| it.ending < Ending::Closed)
-        else {
+        let can_go_on = |it: &Connection| {
+            it.ending < Ending::Closed && !it.session().is_some_and(Session::is_lent)
+        };
+        let Some(connection) = self.connections.get_mut(&id).filter(|it| can_go_on(it)) else {
             return Need::Input;
         };
         let is_short = connection.socket().recv_queue() <= SHORT_BYTES;
@@ -176,15 +177,26 @@ impl HostStack {
         need
     }
 
-    /// Runs the next step of a handshake, which may take milliseconds.
+    /// Takes the next step of a handshake, if there is one. The connection waits until the step has run, and
+    /// is passed to [`HostStack::shake_hands`].
+    pub fn lend_step(&mut self, id: ConnectionId) -> Option<Step> {
+        let Layer::Tls(tls) = &mut self.connections.get_mut(&id)?.layer else { return None };
+        tls.session.lend()
+    }
+
+    /// Takes back the step of a handshake that was `lent`, or else runs the next one, which may take
+    /// milliseconds.
     ///
     /// # Errors
     /// If the handshake has failed. The connection is closed then.
-    pub fn shake_hands(&mut self, id: ConnectionId) -> Result<(), tls::Error> {
+    pub fn shake_hands(&mut self, id: ConnectionId, lent: Option<Step>) -> Result<(), tls::Error> {
         let Some(Layer::Tls(tls)) = self.connections.get_mut(&id).map(|it| &mut it.layer) else {
             return Ok(());
         };
-        let result = tls.session.advance();
+        let result = match lent {
+            Some(step) => tls.session.take_back(step),
+            None => tls.session.advance(),
+        };
         self.send_session(id);
         result.inspect_err(|_| _ = self.fail_session(id))
     }

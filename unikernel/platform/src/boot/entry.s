@@ -13,6 +13,23 @@
   .asciz "Xen"
   .long pvh_start
 
+# PAE (and FXSAVE, SIMD exceptions), the tables, EFER.LME and NXE, then paging.
+.macro enable_long_mode
+  mov eax, cr4
+  or eax, 0x620
+  mov cr4, eax
+  mov eax, offset boot_level4
+  mov cr3, eax
+  mov ecx, 0xC0000080
+  rdmsr
+  or eax, 0x900
+  wrmsr
+  mov eax, cr0
+  or eax, 0x80000022            # paging, native FPU errors, monitor coprocessor
+  and eax, -5                   # no FPU emulation
+  mov cr0, eax
+.endm
+
 .section .boot, "ax"
 .align 8
 .Lheader:
@@ -91,8 +108,7 @@ pvh_start:
   cmp ecx, 2048
   jne .Llevel2
 
-  # The first 2 MiB are mapped with 4 KiB pages, and page 0x8000 is left out: the kernel maps that one
-  # itself when it starts further processors, and it must find it absent.
+  # The first 2 MiB are mapped with 4 KiB pages, because parts of them are not cached.
   xor ecx, ecx
 .Llevel1:
   mov eax, ecx
@@ -102,25 +118,11 @@ pvh_start:
   inc ecx
   cmp ecx, 512
   jne .Llevel1
-  mov dword ptr [boot_level1 + 8 * 8], 0
   mov eax, offset boot_level1
   or eax, 3
   mov [boot_level2], eax
 
-  # Long mode: PAE (and FXSAVE, SIMD exceptions), the tables, EFER.LME and NXE, then paging.
-  mov eax, cr4
-  or eax, 0x620
-  mov cr4, eax
-  mov eax, offset boot_level4
-  mov cr3, eax
-  mov ecx, 0xC0000080
-  rdmsr
-  or eax, 0x900
-  wrmsr
-  mov eax, cr0
-  or eax, 0x80000022            # paging, native FPU errors, monitor coprocessor
-  and eax, -5                   # no FPU emulation
-  mov cr0, eax
+  enable_long_mode
   lgdt [boot_gdt_pointer]
   push 8
   mov eax, offset pvh_long_mode
@@ -139,6 +141,45 @@ pvh_long_mode:
   mov edi, edi                  # the upper half is undefined after 32-bit code
   mov esi, ebp
   call pvh_main
+  ud2
+
+# A further processor begins in real mode, at a copy of these bytes in the first MiB. Several may do so at the
+# same time, so they use no stack until each has found its own.
+.code16
+.global processor_start, processor_start_end
+processor_start:
+  cli
+  cld
+  .byte 0x2e, 0x66, 0x0f, 0x01, 0x16    # lgdt cs:[...], with a base of 32 bits
+  .word .Lprocessor_gdt_pointer - processor_start
+  mov eax, 0x11                 # protected mode, with caches
+  mov cr0, eax
+  .byte 0x66, 0xea              # jmp far, with an offset of 32 bits
+  .long .Lprocessor_protected_mode
+  .word 24
+.Lprocessor_gdt_pointer:
+  .word 31
+  .long boot_gdt
+processor_start_end:
+
+.code32
+.Lprocessor_protected_mode:
+  mov ax, 16
+  mov ds, ax
+  mov es, ax
+  mov ss, ax
+  enable_long_mode
+  .byte 0xea                    # jmp far
+  .long .Lprocessor_long_mode
+  .word 8
+
+.code64
+.Lprocessor_long_mode:
+  mov eax, 1
+  cpuid
+  shr ebx, 24                   # the APIC ID
+  mov rsp, [processor_stacks + rbx * 8]
+  call processor_main
   ud2
 
 .section .rodata

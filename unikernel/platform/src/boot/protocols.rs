@@ -44,9 +44,6 @@ mod multiboot {
     pub const SCREEN_OF_TEXT: u8 = 2;
 }
 
-/// The page that `entry.s` does not map. With UEFI, the loader leaves the root of the tables below it.
-const UNMAPPED: Range<u64> = 0x8000..0x9000;
-
 /// In all protocols an entry of the memory map starts with address, size and kind.
 const KIND_RAM: u32 = 1;
 /// OVMF keeps what it needs to resume from sleep at 8 MiB, where the image is. A node never sleeps.
@@ -243,9 +240,8 @@ impl Description {
     /// What the firmware's tables say.
     pub fn tables(&self) -> acpi::Tables {
         let mut tables = acpi::Tables::read(Some(self.acpi_root), |address, bytes| {
-            let is_within =
-                |range: Range<u64>| range.contains(&address) && bytes as u64 <= range.end - address;
-            let is_mapped = is_within(1..UNMAPPED.start) || is_within(UNMAPPED.end..MAPPED_BYTES);
+            let is_mapped =
+                (1..MAPPED_BYTES).contains(&address) && bytes as u64 <= MAPPED_BYTES - address;
             // SAFETY: it is mapped, and nobody writes to memory while this function runs.
             is_mapped.then(|| unsafe {
                 core::slice::from_raw_parts(with_exposed_provenance(address as usize), bytes)

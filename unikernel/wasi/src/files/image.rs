@@ -9,7 +9,7 @@
 //!
 //! Numbers are little-endian. The order lets all processes search the section itself.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
@@ -67,11 +67,11 @@ pub enum ImageError {
 /// Clones share everything.
 #[derive(Clone)]
 pub(crate) struct Image {
-    pub(crate) module: Rc<Module>,
+    pub(crate) module: Arc<Module>,
     /// Where in the section each entry begins.
-    offsets: Rc<Vec<u32>>,
+    offsets: Arc<Vec<u32>>,
     /// `/tmp`, `/dev` and the devices, unless the section has those names. Their inodes come last.
-    defaults: Rc<Vec<Entry<'static>>>,
+    defaults: Arc<Vec<Entry<'static>>>,
 }
 
 #[derive(Clone, Copy)]
@@ -99,10 +99,10 @@ impl<'a> Entry<'a> {
 }
 
 impl Image {
-    pub(crate) fn new(module: Rc<Module>) -> Result<Image, ImageError> {
+    pub(crate) fn new(module: Arc<Module>) -> Result<Image, ImageError> {
         let section = module.files().unwrap_or_default();
         let mut image =
-            Image { module: module.clone(), offsets: Rc::default(), defaults: Rc::default() };
+            Image { module: module.clone(), offsets: Arc::default(), defaults: Arc::default() };
         let mut reader = Reader::new(section);
         let mut previous = (0, &[][..]);
         while reader.remaining() > 0 {
@@ -118,7 +118,7 @@ impl Image {
                 return Err(ImageError::Malformed);
             }
             previous = (entry.parent, entry.name);
-            Rc::get_mut(&mut image.offsets).expect("it has no clone yet").push(offset as u32);
+            Arc::get_mut(&mut image.offsets).expect("it has no clone yet").push(offset as u32);
         }
         image.add_default(Entry::directory(b"tmp"));
         let parent = image.add_default(Entry::directory(b"dev"));
@@ -138,7 +138,7 @@ impl Image {
     /// Returns the inode that has the name afterwards.
     fn add_default(&mut self, entry: Entry<'static>) -> Inode {
         self.find(entry.parent, entry.name).unwrap_or_else(|| {
-            Rc::get_mut(&mut self.defaults).expect("it has no clone yet").push(entry);
+            Arc::get_mut(&mut self.defaults).expect("it has no clone yet").push(entry);
             self.end() - 1
         })
     }
@@ -149,7 +149,7 @@ impl Image {
 
     /// For a process that release 0.2.0 has started, whose own files may have those names and inodes.
     pub(super) fn drop_defaults(&mut self) {
-        self.defaults = Rc::default();
+        self.defaults = Arc::default();
     }
 
     fn first_default(&self) -> Inode {

@@ -451,6 +451,10 @@ impl Streams {
             }
         }
     }
+
+    pub(crate) fn may_have_notices(&self) -> bool {
+        self.first_notice < self.streams.len()
+    }
 }
 
 impl Stream {

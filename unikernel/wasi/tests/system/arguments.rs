@@ -60,7 +60,7 @@ pub const CALLS: &[(&str, &[u64], &[usize])] = &[
 ];
 
 /// With a file `f`, a directory `d`, a stream with input, and another in the backlog.
-pub fn prepared(program: &std::rc::Rc<wasi::Program>) -> Puppet {
+pub fn prepared(program: &std::sync::Arc<wasi::Program>) -> Puppet {
     let config =
         Config { arguments: &["a"], environment: &["A=1"], listeners: 1, ..Config::default() };
     let mut puppet = Puppet::of(program.clone(), &config);
@@ -73,7 +73,7 @@ pub fn prepared(program: &std::rc::Rc<wasi::Program>) -> Puppet {
     puppet
 }
 
-pub fn program() -> std::rc::Rc<wasi::Program> {
+pub fn program() -> std::sync::Arc<wasi::Program> {
     puppet_program(&[("f", Some(b"file")), ("d", None)])
 }
 

@@ -1,6 +1,6 @@
 //! Modules and configurations that are rejected, and how a process starts and ends.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::limits::{
     WASI_DESCRIPTORS_MAX, WASI_FILES_MAX_BYTES, WASI_IMAGE_FILES_MAX, WASI_INODES_MAX,
@@ -34,7 +34,7 @@ fn module(import: &[u8], exports: &[u8], instruction: u8) -> Vec<u8> {
 }
 
 fn check(binary: &[u8]) -> Result<(), ProgramError> {
-    Program::new(Rc::new(Module::translate(binary, &wasm::Limits::default()).unwrap())).map(drop)
+    Program::new(Arc::new(Module::translate(binary, &wasm::Limits::default()).unwrap())).map(drop)
 }
 
 #[test]

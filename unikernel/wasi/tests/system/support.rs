@@ -1,6 +1,6 @@
 //! What the tests share. The numbers are those of WASI's specification, not taken from the crate.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::{Duration, Instant};
 use wasi::{
@@ -64,7 +64,7 @@ pub struct Puppet {
     pub moves: bool,
 }
 
-pub fn puppet_program(files: &[(&str, Option<&[u8]>)]) -> Rc<Program> {
+pub fn puppet_program(files: &[(&str, Option<&[u8]>)]) -> Arc<Program> {
     let mut binary = testing::puppet_binary();
     wasi::append_files(&mut binary, files).unwrap();
     testing::program(&binary)
@@ -98,7 +98,7 @@ impl Puppet {
         Puppet { moves: true, ..Puppet::new(limits) }
     }
 
-    pub fn of(program: Rc<Program>, config: &Config<'_>) -> Puppet {
+    pub fn of(program: Arc<Program>, config: &Config<'_>) -> Puppet {
         let process = Process::new(program, config, [7; 32], START).unwrap();
         Puppet { process, limits: config.limits, now: START, moves: false }
     }

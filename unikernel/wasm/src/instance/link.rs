@@ -2,7 +2,7 @@
 //!
 //! A container has one module. The specification's tests link several, which then share an [`Instance`].
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{CallError, Instance};
@@ -67,7 +67,7 @@ pub enum InstantiateError {
 
 /// A module in an instance, and the positions of its things in the instance's arrays.
 pub(crate) struct Member {
-    pub(crate) module: Rc<Module>,
+    pub(crate) module: Arc<Module>,
     /// The reference to its first function. The others follow.
     pub(super) first_function: u32,
     /// For each imported function, a reference, or `None` if it is the embedder's.
@@ -97,7 +97,7 @@ impl Instance {
     /// If an import is missing or does not match, a limit is exceeded, or a call is in progress.
     pub fn link<'a>(
         &mut self,
-        module: Rc<Module>,
+        module: Arc<Module>,
         mut resolve: impl FnMut(Import<'_>) -> Option<Extern<'a>>,
     ) -> Result<LinkedModule, InstantiateError> {
         if self.is_busy() {

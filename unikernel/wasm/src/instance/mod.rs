@@ -5,7 +5,7 @@ mod run;
 mod slow;
 mod unwind;
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -94,7 +94,7 @@ impl Instance {
     ///
     /// # Errors
     /// If the module imports anything but functions, or its memory or tables exceed the limits.
-    pub fn new(module: Rc<Module>, limits: Limits) -> Result<Instance, InstantiateError> {
+    pub fn new(module: Arc<Module>, limits: Limits) -> Result<Instance, InstantiateError> {
         let mut instance = Instance {
             limits,
             status: Stop::Returned,
@@ -129,7 +129,7 @@ impl Instance {
     }
 
     /// The module from which it was made.
-    pub fn module(&self) -> &Rc<Module> {
+    pub fn module(&self) -> &Arc<Module> {
         &self.members[0].module
     }
 

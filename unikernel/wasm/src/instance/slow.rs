@@ -1,6 +1,6 @@
 //! The instructions that are rare, or that need more of an instance than the interpreter sees.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use core::ops::Range;
 
 use super::{Instance, Stop};
@@ -24,7 +24,7 @@ const DONE: Step = Step { is_last: true, fuel: 0 };
 impl Instance {
     /// Executes the current instruction, or its next step, and returns what that cost.
     pub(super) fn execute_slowly(&mut self) -> Result<usize, Trap> {
-        let module = Rc::clone(&self.member().module);
+        let module = Arc::clone(&self.member().module);
         let instr = module.instruction(self.registers.pc).ok_or(Trap::Internal)?;
         match instr.op().ok_or(Trap::Internal)? {
             op::LEAVE => self.leave(),

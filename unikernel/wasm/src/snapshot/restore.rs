@@ -1,6 +1,6 @@
 //! Builds an instance from a snapshot, which it does not trust.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 
 use base::codec::Reader;
 use crypto::Digest;
@@ -30,7 +30,7 @@ impl Restorer {
     /// # Errors
     /// As for [`Instance::new`].
     pub fn new(
-        module: Rc<Module>,
+        module: Arc<Module>,
         limits: Limits,
     ) -> core::result::Result<Restorer, InstantiateError> {
         Instance::new(module, limits).map(Restorer)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use crypto::Digest;
 use wasm::{Extern, Instance, Limits, LinkedModule, Module, Stop, Trap, Value};
@@ -46,7 +46,7 @@ struct Script {
 struct Handle {
     instance: usize,
     linked: LinkedModule,
-    module: Rc<Module>,
+    module: Arc<Module>,
 }
 
 type Outcome = Result<Vec<Value>, Trap>;
@@ -57,7 +57,7 @@ fn limits() -> Limits {
 
 impl Script {
     fn new(is_sliced: bool, has_linking: bool) -> Script {
-        let spectest = Rc::new(Module::translate(&assemble(SPECTEST), &limits()).unwrap());
+        let spectest = Arc::new(Module::translate(&assemble(SPECTEST), &limits()).unwrap());
         let mut shared = Instance::new(spectest, limits()).unwrap();
         assert_eq!(shared.run(u64::MAX), Stop::Returned);
         let registered = BTreeMap::from([("spectest".into(), LinkedModule::FIRST)]);
@@ -66,11 +66,11 @@ impl Script {
         Script { is_sliced, instances, modules, registered, has_linking, stops: 0, snapshots: 0 }
     }
 
-    fn translate(&self, mut module: QuoteWat<'_>) -> Result<Rc<Module>, String> {
+    fn translate(&self, mut module: QuoteWat<'_>) -> Result<Arc<Module>, String> {
         let binary = module.encode().map_err(|error| error.to_string())?;
         let size = if self.is_sliced { 1 } else { usize::MAX };
         translate_in_pieces(&binary, size, &limits())
-            .map(Rc::new)
+            .map(Arc::new)
             .map_err(|error| error.to_string())
     }
 

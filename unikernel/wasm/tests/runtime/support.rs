@@ -1,6 +1,6 @@
 //! What the tests share.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use wasm::{
     Chunks, Instance, Limits, Module, Restorer, Stop, TranslateError, Translator, Trap, Value,
@@ -33,7 +33,7 @@ pub fn send_chunks(instance: &mut Instance, which: Chunks, restorer: &mut Restor
 
 /// A copy of an instance, made from a snapshot.
 pub fn migrate(instance: &mut Instance, limits: Limits) -> Instance {
-    let mut restorer = Restorer::new(Rc::clone(instance.module()), limits).unwrap();
+    let mut restorer = Restorer::new(Arc::clone(instance.module()), limits).unwrap();
     send_chunks(instance, Chunks::All, &mut restorer);
     restorer.finish(&instance.save_state().unwrap()).unwrap()
 }
@@ -45,8 +45,8 @@ pub fn assemble(text: &str) -> Vec<u8> {
 }
 
 /// A module in the text format, translated.
-pub fn module(text: &str) -> Rc<Module> {
-    Rc::new(Module::translate(&assemble(text), &Limits::default()).unwrap())
+pub fn module(text: &str) -> Arc<Module> {
+    Arc::new(Module::translate(&assemble(text), &Limits::default()).unwrap())
 }
 
 /// An initialised instance of a module in the text format.

@@ -246,7 +246,13 @@ fn a_program_without_a_lease_costs_no_time_and_goes_on_when_that_is_renewed() {
             slices += 1;
             assert!(slices <= 2, "it keeps asking");
             let (min, max) = Default::default();
-            let slice = service::Slice { elapsed: &|| max, has_input: &|| false, min, max };
+            let slice = service::Slice {
+                elapsed: &|| max,
+                has_input: &|| false,
+                min,
+                max,
+                free_workers: 0,
+            };
             service.handle_event(service::Event::Slice(slice), now);
         }
     }

@@ -1,8 +1,8 @@
 //! The target's side of a migration.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::Writer;
@@ -40,7 +40,7 @@ impl Arrival {
     pub(super) fn new(
         assignment: Assignment,
         from: NodeId,
-        program: Rc<Program>,
+        program: Arc<Program>,
     ) -> Result<Arrival, String> {
         let limits = limits_of(&assignment.revision.template);
         let restorer = Restorer::new(program, limits).map_err(|error| error.to_string())?;

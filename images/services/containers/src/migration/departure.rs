@@ -82,6 +82,8 @@ pub(super) struct Departure {
     /// The epoch of the replica at the target.
     pub(super) next: Epoch,
     pub(super) to: NodeId,
+    /// Whether a worker still has the process, which is not lent again.
+    pub(super) awaits_process: bool,
     stage: Stage,
     /// The parts that the target has not confirmed. Invariant: at most [`WINDOW`].
     window: VecDeque<Bytes>,
@@ -121,6 +123,7 @@ impl Departure {
             epoch,
             next,
             to,
+            awaits_process: false,
             stage: Stage::Preparing,
             window: VecDeque::new(),
             confirmed: 0,
@@ -145,7 +148,7 @@ impl Departure {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        matches!(self.stage, Stage::Ready)
+        matches!(self.stage, Stage::Ready) && !self.awaits_process
     }
 
     pub(super) fn is_copying(&self) -> bool {

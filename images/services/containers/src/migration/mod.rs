@@ -71,6 +71,13 @@ impl Migrations {
         !self.arrivals.is_empty()
     }
 
+    /// A worker has returned the process of this epoch.
+    pub(super) fn handle_return(&mut self, epoch: Epoch) {
+        for departure in self.departures.iter_mut().filter(|it| it.epoch == epoch) {
+            departure.awaits_process = false;
+        }
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let sender = self.sender().map(|_| Instant::ORIGIN);
         let departures = self.departures.iter().filter_map(Departure::poll_timeout);
@@ -101,7 +108,9 @@ impl Containers {
                 run.is_leaving = true;
                 let image = self.scheduler.state().images().get(&run.assignment.revision.digest);
                 let image_bytes = image.map_or(0, |image| image.size_bytes);
-                self.migrations.departures.push(Departure::new(epoch, next, to, image_bytes, now));
+                let mut departure = Departure::new(epoch, next, to, image_bytes, now);
+                departure.awaits_process = run.process.recall();
+                self.migrations.departures.push(departure);
             }
             None => self.scheduler.handle_event(
                 epoch,
@@ -149,7 +158,7 @@ impl Containers {
         &mut self,
         assignment: Assignment,
         from: NodeId,
-        program: alloc::rc::Rc<wasi::Program>,
+        program: alloc::sync::Arc<wasi::Program>,
         now: Instant,
     ) {
         let epoch = assignment.epoch;

@@ -105,6 +105,13 @@ impl Calls {
         }
     }
 
+    /// The process of this epoch is no longer lent, so its calls go on.
+    pub(super) fn handle_return(&mut self, epoch: Epoch) {
+        for call in &mut self.calls {
+            call.is_ready |= call.epoch == epoch;
+        }
+    }
+
     pub(super) fn has_work(&self) -> bool {
         self.calls.iter().any(|call| call.is_ready)
     }
@@ -131,6 +138,9 @@ impl Calls {
         while let Some(index) = self.calls.iter().position(|call| call.is_ready) {
             let call = &mut self.calls[index];
             call.is_ready = false;
+            if runs.recall(call.epoch).is_some() {
+                continue;
+            }
             let run = runs.touch_epoch(call.epoch).filter(|_| call.stream.is_some());
             let Some(answer) = run.map_or(Some(Err(None)), |run| {
                 call.advance(run, streams, &mut self.shares, &self.probe)

@@ -6,6 +6,7 @@
 mod batcher;
 mod calls;
 mod client_ends;
+mod held;
 mod program_ends;
 mod shares;
 
@@ -28,6 +29,7 @@ use batcher::{Incoming, Letter, SegmentBatcher};
 use calls::Calls;
 use client_ends::ClientEnds;
 pub(super) use client_ends::Route;
+use held::Held;
 use program_ends::Key;
 pub(super) use program_ends::{MovedEnds, ProgramEnds};
 use shares::Shares;
@@ -46,6 +48,7 @@ pub(super) struct Tunnels {
     batcher: SegmentBatcher,
     /// Messages wait until the connections are at hand, later in the same iteration.
     inbox: VecDeque<Incoming>,
+    held: Held,
     /// The number of messages that were malformed.
     pub(super) malformed: u64,
     #[cfg(feature = "slicing")]
@@ -61,6 +64,7 @@ impl Tunnels {
             calls: Calls::new(probe.clone()),
             batcher: SegmentBatcher::new(id),
             inbox: VecDeque::new(),
+            held: Held::default(),
             malformed: 0,
             #[cfg(feature = "slicing")]
             ignores_epochs: false,
@@ -98,6 +102,15 @@ impl Tunnels {
 
     pub(super) fn handle_message(&mut self, from: NodeId, message: Bytes) {
         self.inbox.push_back(Incoming { from, letters: message });
+    }
+
+    /// The process of this epoch is no longer lent, or nobody waits for it any more.
+    pub(super) fn handle_return(&mut self, epoch: Epoch) {
+        for letter in self.held.release(epoch).into_iter().rev() {
+            self.inbox.push_front(letter);
+        }
+        self.program_ends.handle_return(epoch);
+        self.calls.handle_return(epoch);
     }
 
     /// The proxy wants to reach the listener at this address.
@@ -212,7 +225,18 @@ impl Tunnels {
     ) -> Result<(), DecodeError> {
         let mut reader = Reader::new(message);
         while reader.remaining() > 0 {
+            let start = message.len() - reader.remaining();
             let letter = Letter::read(&mut reader)?;
+            if letter.listener.is_some()
+                && let Some(run) = runs.recall(self.program_ends.addressee(from, &letter))
+            {
+                self.held.hold(
+                    &run.assignment,
+                    from,
+                    &message[start..message.len() - reader.remaining()],
+                );
+                continue;
+            }
             let is_unknown = match letter.listener {
                 None => !self.client_ends.handle_letter(from, &letter, streams, now),
                 Some(_) => {

@@ -52,6 +52,8 @@ pub(crate) struct ProgramEnds {
     /// The programs that keep a connection waiting.
     crowded: Vec<Epoch>,
     ready: Vec<Key>,
+    /// The ends that are ready, but whose processes are lent.
+    parked: Vec<(Epoch, Key)>,
     buffered: Buffered,
     due: Option<Instant>,
     pub(super) shares: Shares,
@@ -127,6 +129,7 @@ impl ProgramEnds {
             queue: Vec::new(),
             crowded: Vec::new(),
             ready: Vec::new(),
+            parked: Vec::new(),
             buffered: Buffered::default(),
             due: None,
             shares: Shares::default(),
@@ -191,7 +194,20 @@ impl ProgramEnds {
         Some(program_end)
     }
 
-    /// Handles a letter from a client end, which may open a tunnel. Returns whether the tunnel exists.
+    /// The process of this epoch has had a job, and is no longer lent.
+    pub(super) fn handle_return(&mut self, epoch: Epoch) {
+        self.ready.extend(self.parked.extract_if(.., |it| it.0 == epoch).map(|(_, key)| key));
+        self.handle_slice(epoch);
+    }
+
+    /// The epoch of the program that a letter from a client end is for.
+    pub(super) fn addressee(&self, from: NodeId, letter: &Letter<'_>) -> Epoch {
+        let key = Key { node: from, number: letter.number };
+        self.program_ends.get(&key).map_or(letter.epoch, |program_end| program_end.epoch)
+    }
+
+    /// Handles a letter from a client end, which may open a tunnel. Returns whether the tunnel exists. The
+    /// process of its addressee must not be lent.
     pub(super) fn handle_letter(
         &mut self,
         from: NodeId,
@@ -274,6 +290,10 @@ impl ProgramEnds {
             else {
                 continue;
             };
+            if runs.recall(epoch).is_some() {
+                self.parked.push((epoch, key));
+                continue;
+            }
             let mut run = runs.touch_epoch(epoch);
             if !run.as_ref().is_some_and(|run| run.is_frozen) {
                 if let Some(run) = &mut run {

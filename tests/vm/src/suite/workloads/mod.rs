@@ -11,6 +11,7 @@ pub mod languages;
 pub mod layout;
 pub mod output;
 mod pools;
+pub mod processors;
 pub mod registry;
 pub mod shipping;
 pub mod spreading;

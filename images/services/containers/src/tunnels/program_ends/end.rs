@@ -47,7 +47,7 @@ pub(super) struct ProgramEnd {
     pub(super) crowding: Crowding,
     /// What `ProgramEnds::buffered` has counted for this end.
     pub(super) counted_bytes: usize,
-    /// Whether the end is in `ProgramEnds::ready`.
+    /// Whether the end is in `ProgramEnds::ready` or `ProgramEnds::parked`.
     pub(super) is_ready: bool,
 }
 

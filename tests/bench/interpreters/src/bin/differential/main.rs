@@ -13,7 +13,7 @@ mod reference;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::Prng;
 use wasm::{ExternType, Limits, Module, Problem, Trap, ValType, Value};
@@ -79,7 +79,7 @@ fn assert_same(ours: &Observed, other: &Observed, who: &str) {
 }
 
 fn compare_runs(binary: &[u8], has_exceptions: bool, prng: &mut Prng, totals: &mut Totals) {
-    let module = Rc::new(Module::translate(binary, &Limits::default()).unwrap());
+    let module = Arc::new(Module::translate(binary, &Limits::default()).unwrap());
     let calls = module.exports().filter_map(|export| {
         let ExternType::Function(ty) = export.ty else { return None };
         Some(Call { name: export.name.into(), arguments: random_values(prng, ty.params) })

@@ -1,6 +1,6 @@
 //! Runs a module in our runtime, and moves it between instances at random points.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::Prng;
 use wasm::{Chunks, ExternType, Instance, Limits, Module, Restorer, Stop, Trap, Value};
@@ -23,7 +23,7 @@ pub struct Run {
 }
 
 impl Run {
-    pub fn new(module: &Rc<Module>, prng: Option<Prng>) -> Run {
+    pub fn new(module: &Arc<Module>, prng: Option<Prng>) -> Run {
         let instance = Instance::new(module.clone(), limits()).unwrap();
         Run { instance, prng, copy: None, host_calls: Vec::new(), snapshots: 0 }
     }

@@ -119,7 +119,7 @@ fn steps(binary: &[u8], figures: &mut Figures) {
         rest = &rest[taken..];
         feeds.push(seconds * 1e6);
     }
-    let module = std::rc::Rc::new(translator.finish().unwrap());
+    let module = std::sync::Arc::new(translator.finish().unwrap());
     figures.add("translate_mb_per_s", binary.len() as f64 / feeds.iter().sum::<f64>());
     figures.add("translate_step_max_us", percentile(feeds, 100));
     figures.add("translated_to_binary", module.heap_bytes() as f64 / binary.len() as f64);

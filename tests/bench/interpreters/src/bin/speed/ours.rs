@@ -1,6 +1,6 @@
 //! Runs a program in our runtime.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use wasm::{Instance, Limits, Module, Stop, Value};
 
@@ -16,12 +16,12 @@ impl Memory for wasm::Memory {
     }
 }
 
-pub fn translate(binary: &[u8]) -> Rc<Module> {
-    Rc::new(Module::translate(binary, &Limits::default()).unwrap())
+pub fn translate(binary: &[u8]) -> Arc<Module> {
+    Arc::new(Module::translate(binary, &Limits::default()).unwrap())
 }
 
 /// An instance that is about to run `_start`.
-pub fn start(module: &Rc<Module>) -> Instance {
+pub fn start(module: &Arc<Module>) -> Instance {
     let mut instance = Instance::new(module.clone(), Limits::default()).unwrap();
     assert_eq!(instance.run(u64::MAX), Stop::Returned);
     instance.call(module.exported_function("_start").unwrap(), &[]).unwrap();

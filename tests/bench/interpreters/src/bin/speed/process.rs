@@ -1,6 +1,6 @@
 //! A server with the whole system interface, as a node runs it: its start and its memory.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use ::wasi::{Config, Limits, Process, Program, Rate, Status};
 use base::Instant;
@@ -12,7 +12,7 @@ use crate::{ALLOCATOR, Figures, ours, percentile, timed};
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: hello\r\n\r\n";
 
 /// Starts the server, and runs it until it waits for a client.
-fn start(program: &Rc<Program>) -> Process {
+fn start(program: &Arc<Program>) -> Process {
     // The clock stands still here, so the bursts must cover all requests.
     let rate = Some(Rate { per_second: 1 << 32, burst: 1 << 32 });
     let limits = Limits {
@@ -49,7 +49,7 @@ fn ask(process: &mut Process) {
 }
 
 pub fn measure(server: &[u8], figures: &mut Figures) {
-    let program = Rc::new(Program::new(ours::translate(server)).unwrap());
+    let program = Arc::new(Program::new(ours::translate(server)).unwrap());
     let starts = (0..1_001).map(|_| timed(|| start(&program)).1 * 1e6).collect();
     figures.add("process_start_us", percentile(starts, 50));
     let region = Region::new(ALLOCATOR);

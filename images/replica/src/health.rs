@@ -3,18 +3,15 @@
 //! A single moment does not show that: a busy node is always a few entries behind, and a short election is
 //! normal. So a [`Monitor`] observes the [`Facts`] over time, and [`Monitor::health`] decides.
 
-#[cfg(test)]
-mod tests;
-
 use alloc::format;
 use alloc::string::String;
 
+use crate::members::Standing;
 use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
 use raft::{DamageStatus, Pace};
-use replica::members::Standing;
 
 /// Interval of observations, and of probes while the leader does not answer them.
-const OBSERVE_EVERY: Duration = Duration::from_millis(100);
+pub const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 /// Interval of probes while the leader answers.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 /// A node is not heard if this many probes in a row have no answer.
@@ -38,7 +35,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 
 /// The state of a node's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum State {
+pub enum State {
+    /// The node has no problem.
     Healthy,
     /// The node reads its disk, or has only just done so.
     Starting,
@@ -57,7 +55,8 @@ pub(crate) enum State {
 }
 
 impl State {
-    pub(crate) const ALL: [State; 8] = [
+    /// All states.
+    pub const ALL: [State; 8] = [
         State::Healthy,
         State::Starting,
         State::Joining,
@@ -69,7 +68,7 @@ impl State {
     ];
 
     /// The name in reports.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             State::Healthy => "healthy",
             State::Starting => "starting",
@@ -85,29 +84,30 @@ impl State {
 
 /// The health of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Health {
-    pub(crate) state: State,
+pub struct Health {
+    /// The summary.
+    pub state: State,
     /// Why the node is not healthy.
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
     /// False if only a restart or a replacement of this node helps.
-    pub(crate) is_live: bool,
+    pub is_live: bool,
 }
 
 impl Health {
     const GOOD: Health = Health { state: State::Healthy, reason: None, is_live: true };
 
     /// The health of a node that is reading its disk.
-    pub(crate) fn reading_disk() -> Health {
+    pub fn reading_disk() -> Health {
         Health::waiting(State::Starting, "this node is reading its disk")
     }
 
     /// The health of a founder that waits with an empty disk.
-    pub(crate) fn unfounded(reason: &replica::admission::Unfounded) -> Health {
+    pub fn unfounded(reason: &crate::admission::Unfounded) -> Health {
         Health::waiting(State::Starting, format!("{reason}"))
     }
 
     /// The health of a node that drops its traffic with the others.
-    pub(crate) fn disconnected() -> Health {
+    pub fn disconnected() -> Health {
         let reason = "this node was disconnected on purpose; 'links set up' in its shell ends that";
         Health::waiting(State::Isolated, reason)
     }
@@ -125,25 +125,35 @@ impl Health {
 
 /// What a node that has read its disk knows about itself at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Facts {
-    pub(crate) standing: Standing,
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) is_leader: bool,
-    pub(crate) term: Term,
-    pub(crate) last_index: LogIndex,
+pub struct Facts {
+    /// Whether the node is a member.
+    pub standing: Standing,
+    /// The leader that the node knows.
+    pub leader: Option<NodeId>,
+    /// Whether that is the node itself.
+    pub is_leader: bool,
+    /// The current term.
+    pub term: Term,
+    /// The end of its log.
+    pub last_index: LogIndex,
     /// The node's own commit index, which ends where its log ends.
-    pub(crate) commit: LogIndex,
-    pub(crate) applied: LogIndex,
-    pub(crate) pace: Pace,
+    pub commit: LogIndex,
+    /// The last entry that it has applied.
+    pub applied: LogIndex,
+    /// How its disk, its downloads and its probes get on.
+    pub pace: Pace,
     /// The round trip to the farthest member; zero on a LAN.
-    pub(crate) round_trip: Duration,
-    pub(crate) damage: DamageStatus,
+    pub round_trip: Duration,
+    /// What its disk has lost.
+    pub damage: DamageStatus,
     /// Whether the state has no memory for the next entry, or the next part of a snapshot.
-    pub(crate) lacks_memory: bool,
-    pub(crate) is_taking_snapshot: bool,
-    pub(crate) snapshots_abandoned: u64,
+    pub lacks_memory: bool,
+    /// Whether it is writing a snapshot.
+    pub is_taking_snapshot: bool,
+    /// How many of its snapshots it has given up.
+    pub snapshots_abandoned: u64,
     /// How much of a snapshot on its disk has been restored.
-    pub(crate) restored_bytes: u64,
+    pub restored_bytes: u64,
 }
 
 impl Facts {
@@ -175,7 +185,7 @@ struct Goal {
 
 /// What the node remembers about its health.
 #[derive(Debug, Default)]
-pub(crate) struct Monitor {
+pub struct Monitor {
     /// The facts of the last observation.
     last: Option<Facts>,
     /// The time of the last observation.
@@ -208,7 +218,7 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Whether to observe in this iteration. As long as all is well, few iterations pay for that. A node that
     /// `is_alone` has no heartbeats to cause further iterations, so it makes up for a skipped one.
-    pub(crate) fn is_due(&mut self, leader: Option<NodeId>, is_alone: bool, now: Instant) -> bool {
+    pub fn is_due(&mut self, leader: Option<NodeId>, is_alone: bool, now: Instant) -> bool {
         self.is_timed |= is_alone;
         !self.is_connected
             || self.is_behind
@@ -217,18 +227,18 @@ impl Monitor {
     }
 
     /// Whether this node leads or is answered by its leader, apart from short interruptions.
-    pub(crate) fn is_connected(&self) -> bool {
+    pub fn is_connected(&self) -> bool {
         self.is_connected
     }
 
     /// When the node needs an iteration for the next observation.
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+    pub fn poll_timeout(&self) -> Option<Instant> {
         self.is_timed.then(|| self.observed + OBSERVE_EVERY)
     }
 
     /// Records the facts. Returns whether the leader should be probed now.
     #[inline(never)]
-    pub(crate) fn observe(&mut self, facts: Facts, now: Instant) -> bool {
+    pub fn observe(&mut self, facts: Facts, now: Instant) -> bool {
         if self.last.is_none() {
             self.started = now;
         }
@@ -286,8 +296,9 @@ impl Monitor {
             self.snapshots_replaced = 0;
             return;
         }
-        self.snapshots_failed += facts.pace.snapshots_refused - last.pace.snapshots_refused;
-        self.snapshots_failed += facts.snapshots_abandoned - last.snapshots_abandoned;
+        self.snapshots_failed +=
+            facts.pace.snapshots_refused.saturating_sub(last.pace.snapshots_refused);
+        self.snapshots_failed += facts.snapshots_abandoned.saturating_sub(last.snapshots_abandoned);
         if let (Some(before), Some(download)) = (last.pace.download, facts.pace.download) {
             self.snapshots_replaced += u64::from(before.index != download.index);
         }
@@ -317,7 +328,7 @@ impl Monitor {
     }
 
     /// The health of the node, as of the last observation.
-    pub(crate) fn health(&self, facts: &Facts) -> Health {
+    pub fn health(&self, facts: &Facts) -> Health {
         let disk_busy = facts.pace.disk_busy.min(self.observed.since(self.resumed));
         if facts.standing == Standing::Removed {
             Health::broken(State::Removed, "this node was removed from the cluster")

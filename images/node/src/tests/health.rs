@@ -1,8 +1,10 @@
 //! Every state of health, on whole nodes where a test can cause it, and otherwise from facts.
 
-use raft::{Download, Probes};
+use base::{Duration, Instant, LogIndex, NodeId, Term};
+use raft::{DamageStatus, Download, Pace, Probes};
+use replica::health::{Facts, Health, Monitor, OBSERVE_EVERY};
+use replica::members::Standing;
 
-use super::*;
 use crate::tests::world::World;
 use crate::view::HealthSource;
 
