@@ -142,7 +142,7 @@ fn images_give_way_on_a_disk_that_is_needed_and_are_not_in_backups() {
     assert_eq!((bench.state.images().len(), bench.previous("web")), (1, vec![3, 2, 1]));
 }
 
-/// Node 1 has the only copy of an image that a previous revision uses. It is drained beside three other nodes.
+/// Node 1 has the only copy of an image of a previous revision. It is drained beside three other nodes.
 fn draining_with_spare_image(others: ResourceRequirement) -> Bench {
     let mut bench = Bench::usual().keeping_revisions();
     (1..=2).for_each(|number| _ = bench.deploy_image(number));
