@@ -13,9 +13,7 @@ use crate::{TAG_BYTES, block_bytes};
 /// Maximum size of a cached block.
 const BLOCK_MAX_BYTES: usize = 512;
 /// Number of sizes, which are multiples of [`CHUNK_UNIT`].
-const SIZES: usize = BLOCK_MAX_BYTES / CHUNK_UNIT;
-/// Maximum amount of memory cached per size: what a burst of commands allocates and frees.
-const KEPT_BYTES: usize = 32 * 1024;
+pub(crate) const SIZES: usize = BLOCK_MAX_BYTES / CHUNK_UNIT;
 
 /// A free block, which starts with the link to the next one of its size.
 struct Free {
@@ -29,7 +27,8 @@ struct List {
     count: usize,
 }
 
-pub(crate) struct Cache {
+/// Keeps about `KEPT_BYTES` of each size.
+pub(crate) struct Cache<const KEPT_BYTES: usize> {
     lists: [List; SIZES],
 }
 
@@ -57,8 +56,13 @@ fn layout_of_index(index: usize) -> Layout {
     unsafe { Layout::from_size_align_unchecked(size, CHUNK_UNIT) }
 }
 
-impl Cache {
-    pub(crate) const fn new() -> Cache {
+/// Whether blocks for this layout are cached.
+pub(crate) fn is_small(layout: Layout) -> bool {
+    size_index(layout).is_some()
+}
+
+impl<const KEPT_BYTES: usize> Cache<KEPT_BYTES> {
+    pub(crate) const fn new() -> Self {
         Cache { lists: [List { first: None, count: 0 }; SIZES] }
     }
 

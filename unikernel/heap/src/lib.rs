@@ -8,12 +8,13 @@
 //! - A few free small blocks of each size are cached (`cache`), because most allocations are small and
 //!   short-lived, and then take only twenty instructions.
 //!
-//! A [`Heap`] has no lock: when it is used as the global allocator, the caller must prevent concurrent
-//! access.
+//! A [`Heap`] has no lock. Processors share one behind a mutex, and a [`Reserve`] lets a processor take that
+//! mutex less often.
 #![no_std]
 
 mod areas;
 mod cache;
+mod reserve;
 
 use core::alloc::Layout;
 use core::ptr::NonNull;
@@ -21,14 +22,17 @@ use core::ptr::NonNull;
 use areas::Areas;
 pub use areas::bitmap_words;
 use cache::Cache;
+pub use reserve::Reserve;
 use talc::base::CHUNK_UNIT;
 
 /// Overhead that talc adds to each block.
 const TAG_BYTES: usize = size_of::<usize>();
+/// Maximum amount of memory cached per size: what a burst of commands allocates and frees.
+const CACHED_BYTES: usize = 32 * 1024;
 
 /// An allocator for the memory that it is given.
 pub struct Heap {
-    cache: Cache,
+    cache: Cache<CACHED_BYTES>,
     areas: Areas,
     status: Status,
 }
@@ -129,27 +133,16 @@ impl Heap {
         size: usize,
     ) -> Option<NonNull<u8>> {
         let new_layout = Layout::from_size_align(size, layout.align()).ok()?;
-        let (old, new) = (cache::layout_of_block(layout), cache::layout_of_block(new_layout));
-        if old == new {
-            // SAFETY: the block is as long as before, as far as the areas know.
-            return Some(memory);
-        }
-        // SAFETY: as the caller says, with the layout that the block has.
-        let is_resized =
-            Areas::may_stay(old, new) && unsafe { self.areas.resize(memory, old, new.size()) };
-        if is_resized {
-            self.note_resized(layout, new_layout);
+        // SAFETY: as the caller says.
+        if unsafe { self.resize_if_suitable(memory, layout, new_layout) } {
             return Some(memory);
         }
         let Some(moved) = self.allocate(new_layout) else {
             // A block can always become shorter where it is.
-            // SAFETY: as above.
+            // SAFETY: as the caller says.
             let is_resized =
-                size < layout.size() && unsafe { self.areas.resize(memory, old, new.size()) };
-            return is_resized.then(|| {
-                self.note_resized(layout, new_layout);
-                memory
-            });
+                size < layout.size() && unsafe { self.resize(memory, layout, new_layout) };
+            return is_resized.then_some(memory);
         };
         // SAFETY: both are as long as the shorter size, and the new one was free until now.
         unsafe { moved.copy_from_nonoverlapping(memory, layout.size().min(size)) };
@@ -158,10 +151,33 @@ impl Heap {
         Some(moved)
     }
 
-    fn note_resized(&mut self, old: Layout, new: Layout) {
-        self.status.in_use += block_bytes(new.size());
-        self.status.in_use -= block_bytes(old.size());
-        self.status.peak = self.status.peak.max(self.status.in_use);
+    /// Like [`Heap::resize`], but leaves a block unchanged if its new size belongs in another area.
+    ///
+    /// # Safety
+    /// As there.
+    #[inline]
+    unsafe fn resize_if_suitable(&mut self, memory: NonNull<u8>, old: Layout, new: Layout) -> bool {
+        let (old_block, new_block) = (cache::layout_of_block(old), cache::layout_of_block(new));
+        // SAFETY: as the caller says.
+        old_block == new_block
+            || Areas::may_stay(old_block, new_block) && unsafe { self.resize(memory, old, new) }
+    }
+
+    /// Changes the size of an allocation without moving it. Returns whether there was room.
+    ///
+    /// # Safety
+    /// It was allocated by this heap with the `old` layout, which has the alignment of the `new` one.
+    #[inline]
+    unsafe fn resize(&mut self, memory: NonNull<u8>, old: Layout, new: Layout) -> bool {
+        let (block, size) = (cache::layout_of_block(old), cache::layout_of_block(new).size());
+        // SAFETY: as the caller says, with the layout that the block has.
+        let is_resized = unsafe { self.areas.resize(memory, block, size) };
+        if is_resized {
+            self.status.in_use += block_bytes(new.size());
+            self.status.in_use -= block_bytes(old.size());
+            self.status.peak = self.status.peak.max(self.status.in_use);
+        }
+        is_resized
     }
 
     /// Allocates a block without the cache. If there is not enough memory, the cached blocks are first merged

@@ -2,9 +2,16 @@
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
-use core::sync::atomic::AtomicBool;
-use core::sync::atomic::Ordering::SeqCst;
+#[cfg(all(test, loom))]
+mod model;
 
+use core::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
+#[cfg(not(all(test, loom)))]
+use core::sync::atomic::{AtomicBool, fence};
+
+#[cfg(all(test, loom))]
+use model::{AtomicBool, Mutex, fence};
+#[cfg(not(all(test, loom)))]
 use spin::Mutex;
 
 /// Room for one value, with one sender and one receiver. Each mailbox has its own cache lines.
@@ -42,20 +49,21 @@ impl<T> Mailbox<T> {
     pub fn put(&self, value: T) -> Receiver {
         assert!(!self.is_full(), "the previous value has not been taken");
         *self.value.lock() = Some(value);
-        self.is_full.store(true, SeqCst);
-        if self.is_armed.load(SeqCst) { Receiver::Asleep } else { Receiver::Awake }
+        self.is_full.store(true, Release);
+        fence(SeqCst);
+        if self.is_armed.load(Relaxed) { Receiver::Asleep } else { Receiver::Awake }
     }
 
     /// Whether there is a value to take.
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.is_full.load(SeqCst)
+        self.is_full.load(Acquire)
     }
 
     /// Takes the value, if there is one.
     pub fn take(&self) -> Option<T> {
         let value = self.is_full().then(|| self.value.lock().take())?;
-        self.is_full.store(false, SeqCst);
+        self.is_full.store(false, Release);
         value
     }
 
@@ -63,17 +71,18 @@ impl<T> Mailbox<T> {
     /// sleep.
     pub fn arm(&self) -> bool {
         // Each side writes its flag and then reads the other, so at least one sees both.
-        self.is_armed.store(true, SeqCst);
+        self.is_armed.store(true, Relaxed);
+        fence(SeqCst);
         self.is_full()
     }
 
     /// Undoes [`Mailbox::arm`].
     pub fn disarm(&self) {
-        self.is_armed.store(false, SeqCst);
+        self.is_armed.store(false, Relaxed);
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(loom)))]
 mod tests {
     use std::sync::mpsc;
     use std::time::Duration;

@@ -43,7 +43,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("siphasher", "sessions keyspace kv netio"),
     ("smoltcp", "net netio pktgen gateway smoltcp-patched"),
     ("snow", "crypto"),
-    ("spin", "pool base tls crypto mailbox platform pktgen telemetry"),
+    ("spin", "pool base tls crypto heap mailbox platform pktgen telemetry"),
     ("subtle", "crypto"),
     ("talc", "heap"),
     ("time", "platform"),
@@ -68,6 +68,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("libfuzzer-sys", "fuzz"),
     ("libtest-mimic", "runner fuzz"),
     ("linux-loader", "platforms"),
+    ("loom", "mailbox"),
     ("memchr", "hostkit launcher operations component"),
     (
         "nix",

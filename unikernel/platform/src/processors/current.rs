@@ -38,6 +38,7 @@ pub(crate) fn number() -> usize {
 }
 
 /// Whether this is the processor that has booted. It may ask at any time.
+#[inline]
 pub(crate) fn is_first() -> bool {
     !IS_SET.load(Ordering::Relaxed) || number() == 0
 }

@@ -18,16 +18,16 @@ use x86_64::structures::tss::TaskStateSegment;
 use super::{current, serve};
 use crate::clock::Clock;
 use crate::paging::{self, SmallPage};
-use crate::{apic, instructions, interrupts, power};
+use crate::{apic, heap, instructions, interrupts, power};
 
 /// Where processors begin. It is below the memory that the heap gets.
 const START_PAGE: u8 = 8;
 const STACK_PAGES: usize = 32;
 /// The size of the stack for faults, of which an overflow of the other stack is one.
 const FAULT_STACK_PAGES: usize = 4;
-/// What a processor takes from the heap: its stacks, a page table, and its descriptor tables.
+/// What a processor takes from the heap: its stacks, a page table, its descriptor tables, and free blocks.
 pub(super) const MEMORY_BYTES: usize =
-    (STACK_PAGES + FAULT_STACK_PAGES + 2) * size_of::<SmallPage>();
+    (STACK_PAGES + FAULT_STACK_PAGES + 2) * size_of::<SmallPage>() + heap::RESERVE_BYTES;
 
 /// A processor that is still being reset misses its signal to start, so that is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(10);
