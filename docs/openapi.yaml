@@ -605,6 +605,15 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SecurityChange"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/processors:
+    get:
+      summary: The work of each processor of the node
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Processors"}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/links:
     get:
       summary: The traffic with each other node
@@ -2160,11 +2169,35 @@ components:
         last_exit_at: {type: string, nullable: true}
         gpus: {type: string, nullable: true}
         moving_to: {type: integer, nullable: true}
+    Processors:
+      type: object
+      required: [uptime_ms, processors]
+      properties:
+        uptime_ms: {type: integer}
+        processors:
+          type: array
+          items:
+            type: object
+            required: [processor, busy_ms, jobs]
+            properties:
+              processor: {type: integer}
+              busy_ms: {type: integer}
+              jobs: {type: integer}
     ScheduleNodes:
       type: object
       required: [nodes]
       properties:
         nodes: {type: array, items: {$ref: "#/components/schemas/ScheduleNode"}}
+        processors:
+          description: Those of the node that answers
+          type: array
+          items:
+            type: object
+            required: [node, processor, containers_ms]
+            properties:
+              node: {type: integer}
+              processor: {type: integer}
+              containers_ms: {type: integer}
     ScheduleNode:
       type: object
       required: [node, live, replicas, cpu_millis, cpu_free_millis, memory_bytes, memory_free_bytes,

@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { count, DASH, micros, nodeName, traffic } from "./format.js";
 import { writeForm } from "./keys.js";
 import { allLinks, FEW, linksOf, map } from "./map.js";
+import { processors } from "./processors.js";
 import { entriesTable } from "./raft-log.js";
 import { linkTo } from "./route.js";
 import { request } from "./session.js";
@@ -40,6 +41,7 @@ export function overview() {
       ),
     ]),
     card(isFew ? "Links" : `Links of node ${source()}`, linksTable(isFew ? links : linksOf(source()))),
+    processors(source()),
   ];
 }
 

@@ -244,11 +244,9 @@ fn netio(what: NetioView, view: &View<'_>) -> Outcome {
         NetioView::Status => {
             let MachineReport { device_interrupts: devices, timer_interrupts: timer, .. } =
                 view.machine;
-            record(traffic::views::status(
-                traffic,
-                view.settings.path,
-                Interrupts { devices, timer },
-            ))
+            let status =
+                traffic::views::status(traffic, view.settings.path, Interrupts { devices, timer });
+            record(status.with("processors", reports::processors(view)))
         }
         NetioView::Packets => record(traffic::views::packets(traffic, view.packets)),
         NetioView::Flows => {

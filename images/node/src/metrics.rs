@@ -70,17 +70,19 @@ fn node(page: &mut Page, view: &View<'_>) {
 }
 
 fn processors(page: &mut Page, view: &View<'_>) {
-    let workers = || view.workers.all();
-    page.gauge("coterie_processors", "Processors that the node uses.", 1 + workers().count());
-    let busy = workers().map(|(number, worker)| (number, worker.busy));
-    let busy = [(0, view.traffic.busy)].into_iter().chain(busy);
+    page.gauge("coterie_processors", "Processors that the node uses.", view.processors().count());
+    let busy = view.processors().map(|(number, work)| (number, Seconds(work.busy.as_nanos())));
     let help = "Time in which each processor has worked.";
-    page.metric("coterie_processor_busy_seconds_total", "counter", help)
-        .by("processor", busy.map(|(number, time)| (number, Seconds(time.as_nanos()))));
-    let jobs = workers().map(|(number, worker)| (number, worker.jobs));
+    page.metric("coterie_processor_busy_seconds_total", "counter", help).by("processor", busy);
+    let jobs = view.processors().map(|(number, work)| (number, work.jobs));
     let help = "Jobs that each processor has run as a worker.";
-    page.metric("coterie_processor_jobs_total", "counter", help)
-        .by("processor", [(0, 0)].into_iter().chain(jobs));
+    page.metric("coterie_processor_jobs_total", "counter", help).by("processor", jobs);
+    let help = "Time in which the first processor has waited for a worker to unlock the heap.";
+    page.counter(
+        "coterie_heap_wait_seconds_total",
+        help,
+        Seconds(view.machine.heap_wait.as_nanos()),
+    );
 }
 
 fn disk(page: &mut Page, view: &View<'_>) {

@@ -1,5 +1,6 @@
 //! What the machine and the connections report about themselves.
 
+use base::Duration;
 use traffic::views::StackCounters;
 
 /// Statistics of the machine, for reports.
@@ -11,6 +12,8 @@ pub struct MachineReport {
     pub heap_peak_bytes: u64,
     /// Heap size.
     pub heap_capacity_bytes: u64,
+    /// How long the first processor has waited for the lock of the heap.
+    pub heap_wait: Duration,
     /// Number of interrupts from devices.
     pub device_interrupts: u64,
     /// Number of interrupts from the timer.

@@ -21,7 +21,7 @@ use crate::services::Services;
 use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
-use crate::workers::Workers;
+use crate::workers::{Work, Workers};
 
 /// A view of the node's state for reports.
 pub(crate) struct View<'a> {
@@ -70,5 +70,11 @@ pub(crate) trait HealthSource {
 impl View<'_> {
     pub(crate) fn health(&self) -> Health {
         self.health.health(self.now)
+    }
+
+    /// What each processor has done, with its number.
+    pub(crate) fn processors(&self) -> impl Iterator<Item = (usize, Work)> {
+        let first = Work { jobs: 0, busy: self.traffic.busy };
+        [first].into_iter().chain(self.workers.work()).enumerate()
     }
 }

@@ -16,15 +16,20 @@ pub(crate) enum Lender {
     Clients,
 }
 
-/// A processor other than the first.
+/// What a processor has done.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Worker {
-    /// Set while it has a job.
-    lender: Option<Lender>,
+pub(crate) struct Work {
     /// The number of jobs that it has returned.
     pub(crate) jobs: u64,
-    /// The time that those have taken.
     pub(crate) busy: Duration,
+}
+
+/// A processor other than the first.
+#[derive(Clone, Copy, Debug, Default)]
+struct Worker {
+    /// Set while it has a job.
+    lender: Option<Lender>,
+    work: Work,
 }
 
 /// The workers, each known by the number of its processor, from 1 on.
@@ -49,9 +54,9 @@ impl Workers {
         self.free.len()
     }
 
-    /// Each worker, with the number of its processor.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (usize, &Worker)> {
-        (1..).zip(&self.all)
+    /// What each worker has done, in the order of their numbers.
+    pub(crate) fn work(&self) -> impl Iterator<Item = Work> {
+        self.all.iter().map(|worker| worker.work)
     }
 
     pub(crate) fn submit(&mut self, lender: Lender, job: Box<dyn Job>) {
@@ -70,8 +75,7 @@ impl Workers {
     pub(crate) fn take_back(&mut self, processor: usize, took: Duration) -> Option<Lender> {
         let worker = self.all.get_mut(processor.checked_sub(1)?)?;
         let lender = worker.lender.take()?;
-        worker.jobs += 1;
-        worker.busy = worker.busy + took;
+        worker.work = Work { jobs: worker.work.jobs + 1, busy: worker.work.busy + took };
         self.free.push(processor);
         Some(lender)
     }

@@ -1,6 +1,5 @@
 //! What a node tells its services.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -9,8 +8,8 @@ use block::BlockCompletion;
 use bytes::Bytes;
 
 use crate::{
-    AnyCall, Capability, Job, MemoryEvent, NetworkEvent, RequestId, SecretsEvent, SigningEvent,
-    Slice,
+    AnyCall, Capability, FinishedJob, MemoryEvent, NetworkEvent, RequestId, SecretsEvent,
+    SigningEvent, Slice,
 };
 
 /// The committed membership of the cluster.
@@ -71,8 +70,8 @@ pub enum Event<'a> {
     Signing(SigningEvent),
     /// The service may do background work, after [`Effect::Slice`](crate::Effect::Slice).
     Slice(Slice<'a>),
-    /// A worker has run this job of the service.
-    Workers(Box<dyn Job>),
+    /// A worker has run a job of the service.
+    Workers(FinishedJob),
 }
 
 impl Event<'_> {

@@ -1,5 +1,6 @@
 //! Work for another processor.
 
+use alloc::boxed::Box;
 use core::any::Any;
 use core::fmt::Debug;
 
@@ -11,4 +12,15 @@ pub trait Job: Any + Send + Debug {
     /// Does the work, which must end by itself within some milliseconds. `elapsed` is the time since its
     /// beginning.
     fn run(&mut self, elapsed: &dyn Fn() -> Duration);
+}
+
+/// A job that returns from its worker.
+#[derive(Debug)]
+pub struct FinishedJob {
+    /// The value that was lent.
+    pub job: Box<dyn Job>,
+    /// The number of the worker's processor.
+    pub processor: usize,
+    /// How long the job has run.
+    pub took: Duration,
 }

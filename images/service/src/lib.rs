@@ -49,7 +49,7 @@ pub use definition::{Account, Capability, Definition, DiskLayout, VolumeDefiniti
 pub use effect::{Delivery, Effect, Owner};
 pub use event::{Event, Membership};
 pub use identity::{Identity, IdentityError};
-pub use job::Job;
+pub use job::{FinishedJob, Job};
 pub use local::LocalStreams;
 pub use net::host::Datagram;
 pub use offer::{Labels, Offer};

@@ -1,8 +1,15 @@
 //! QEMU commands that `scripts/cluster` does not provide.
 
-use crate::Cluster;
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use crate::{Cluster, TIMEOUT, wait};
 pub use launcher::host::qmp::Monitor;
 use serde_json::json;
+
+/// What a debugger sends to stop the machine.
+const INTERRUPT: u8 = 3;
 
 /// Sets the link of a node's cluster NIC up or down.
 ///
@@ -13,4 +20,40 @@ pub fn set_link(cluster: &Cluster, node: u16, is_up: bool) -> anyhow::Result<()>
     let path = cluster.folder().join(format!("node-{node}/qmp.sock"));
     let arguments = json!({ "name": "cluster", "up": is_up });
     Monitor::connect(&path)?.execute("set_link", arguments).map(drop)
+}
+
+/// Runs `work` while only the first processor of a node executes. QEMU's stub for debuggers holds the others.
+///
+/// # Errors
+/// If QEMU refuses, or `work` fails.
+pub fn with_first_processor_alone<T>(
+    cluster: &Cluster,
+    node: u16,
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    println!("qmp: the workers of node {node} stand still");
+    let folder = tempfile::tempdir()?;
+    let socket = folder.path().join("debugger");
+    let line = format!("gdbserver unix:{},server=on,wait=off", socket.display());
+    let mut monitor = Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
+    monitor.execute("human-monitor-command", json!({ "command-line": line }))?;
+    let mut debugger = UnixStream::connect(socket)?;
+    let mut tell = |bytes: &[u8], is_running: bool| {
+        debugger.write_all(bytes)?;
+        wait::poll("QEMU obeys the debugger", TIMEOUT, Duration::from_millis(1), || {
+            Ok(monitor.execute("query-status", json!({}))?["running"] == is_running)
+        })
+    };
+    // The machine stops for a new debugger.
+    tell(&[], false)?;
+    tell(&packet("vCont;c:1"), true)?;
+    let result = work();
+    tell(&[INTERRUPT], false)?;
+    tell(&packet("c"), true)?;
+    result
+}
+
+/// A packet of GDB's remote protocol, after the acknowledgement of the previous reply.
+fn packet(command: &str) -> Vec<u8> {
+    format!("+${command}#{:02x}", command.bytes().fold(0, u8::wrapping_add)).into()
 }

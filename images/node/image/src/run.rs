@@ -272,6 +272,7 @@ fn tell_of_machine(node: &mut Node) {
         heap_bytes: heap::in_use() as u64,
         heap_peak_bytes: heap::peak() as u64,
         heap_capacity_bytes: heap::capacity() as u64,
+        heap_wait: heap::waited(),
         device_interrupts,
         timer_interrupts,
     });

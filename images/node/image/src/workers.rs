@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant};
 use mailbox::{Mailbox, Receiver};
-use node::{Job, Node};
+use node::{FinishedJob, Job, Node};
 use platform::clock::Clock;
 use platform::memory;
 use platform::processors::{self, Processors};
@@ -18,8 +18,7 @@ const FLUSH_EVERY: Duration = Duration::from_millis(100);
 #[derive(Default)]
 struct Mailboxes {
     jobs: Mailbox<Box<dyn Job>>,
-    /// With the time that the job has taken.
-    results: Mailbox<(Box<dyn Job>, Duration)>,
+    results: Mailbox<FinishedJob>,
 }
 
 /// The workers, as the first processor sees them.
@@ -38,7 +37,7 @@ impl Workers {
         let mailboxes =
             &*Vec::from_iter((1..processors.count()).map(|_| Mailboxes::default())).leak();
         for (processor, own) in (1..).zip(mailboxes) {
-            processors.run(processor, move || work(own, processors));
+            processors.run(processor, move || work(processor, own, processors));
         }
         Workers { processors, mailboxes, busy: Vec::with_capacity(mailboxes.len()) }
     }
@@ -58,7 +57,7 @@ impl Workers {
         if self.has_input() {
             self.busy.retain(|&processor| {
                 let result = self.mailboxes[processor - 1].results.take();
-                result.map(|(job, took)| node.handle_job(processor, job, took, now)).is_none()
+                result.map(|finished| node.handle_job(finished, now)).is_none()
             });
         }
     }
@@ -88,7 +87,7 @@ impl Workers {
 }
 
 /// The loop of a worker.
-fn work(own: &Mailboxes, processors: Processors) -> ! {
+fn work(processor: usize, own: &Mailboxes, processors: Processors) -> ! {
     let clock = Clock::new();
     let mut unflushed = Duration::ZERO;
     loop {
@@ -96,7 +95,7 @@ fn work(own: &Mailboxes, processors: Processors) -> ! {
         let began = clock.now();
         job.run(&|| clock.now().since(began));
         let took = clock.now().since(began);
-        if own.results.put((job, took)) == Receiver::Asleep {
+        if own.results.put(FinishedJob { job, processor, took }) == Receiver::Asleep {
             processors.call(0);
         }
         unflushed = unflushed + took;

@@ -5,7 +5,7 @@ use core::any::Any;
 use core::cell::Cell;
 
 use base::{Duration, Instant, limits};
-use service::{Event, Job, Slice};
+use service::{Event, FinishedJob, Job, Slice};
 use wire::ServiceId;
 
 use super::{Node, Pending};
@@ -54,22 +54,19 @@ impl Node {
             .extend(self.workers.poll_job().map(|(processor, job)| Output::Job(processor, job)));
     }
 
-    /// Takes back the job of an [`Output::Job`], which `took` so long on its processor.
+    /// Takes back the job of an [`Output::Job`].
     ///
     /// # Panics
-    /// If that processor had no job.
-    pub fn handle_job(
-        &mut self,
-        processor: usize,
-        job: Box<dyn Job>,
-        took: Duration,
-        now: Instant,
-    ) {
+    /// If its processor had no job.
+    pub fn handle_job(&mut self, finished: FinishedJob, now: Instant) {
         self.note_time(now);
-        match self.workers.take_back(processor, took).expect("the processor had a job") {
-            Lender::Service(service) => self.services.notify(service, Event::Workers(job), now),
+        let lender = self.workers.take_back(finished.processor, finished.took);
+        match lender.expect("the processor had a job") {
+            Lender::Service(service) => {
+                self.services.notify(service, Event::Workers(finished), now)
+            }
             Lender::Clients => {
-                let job = (job as Box<dyn Any>).downcast::<HandshakeJob>();
+                let job = (finished.job as Box<dyn Any>).downcast::<HandshakeJob>();
                 self.clients.handshakes().take_back(*job.expect("clients have no other jobs"));
                 self.has_moved = true;
             }

@@ -42,6 +42,10 @@ pub(crate) fn report(report: Report, caller: &Caller, view: &View<'_>) -> Respon
         Report::Formats => Record(views::formats(members)),
         Report::Snapshots => Record(views::snapshots(view)),
         Report::Links => Record(links::status(links, raft.leader(), view)),
+        Report::Processors => {
+            let uptime = shell::Record::default().with("uptime_ms", view.now.as_millis());
+            Record(uptime.with("processors", super::processors(view)))
+        }
         Report::Log(Count::Default) => Listing(entries::latest(raft, entries::LISTED, caller)),
         Report::Log(Count::Exactly(count @ 1..=entries::LISTED_MAX)) => {
             Listing(entries::latest(raft, count, caller))

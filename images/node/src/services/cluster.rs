@@ -20,6 +20,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         Route::page("/v1/raft/snapshots", &Operation::Show(Report::Snapshots)),
         Route::new("GET", "/v1/raft/log", &Operation::ShowLog, limit),
         Route::page("/v1/links", &Operation::Show(Report::Links)),
+        Route::page("/v1/processors", &Operation::Show(Report::Processors)),
         Route::page("/v1/security/clients", &Operation::ShowInsecureClients)
             .needing(service::Area::Security.read()),
         Route::new("PUT", "/v1/links/disconnected", &Operation::Disconnect, |_, _| Ok(Vec::new())),
@@ -136,7 +137,7 @@ enum Operation {
     SetLinks,
 }
 
-/// A report about consensus or the links between nodes.
+/// A report about consensus, the links between nodes, or the processors of this one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Report {
     Status,
@@ -146,6 +147,7 @@ pub(crate) enum Report {
     Snapshots,
     Formats,
     Links,
+    Processors,
     /// The latest entries of the log.
     Log(Count),
 }

@@ -14,6 +14,7 @@ const SLICE_MAX: Duration = Duration::from_micros(SLICE_MAX_US);
 /// A job has several slices, so that it rarely wakes the first processor. No program waits for that, because
 /// the first processor goes on with slices of its own.
 const JOB_SLICES_MAX: u32 = 10;
+pub(super) const JOB_MAX: Duration = Duration::from_micros(JOB_SLICES_MAX as u64 * SLICE_MAX_US);
 /// A recall ends a slice of a job only after this time. Under load, a server would otherwise spend more time
 /// between the processors than on them.
 const RECALL_AFTER: Duration = Duration::from_micros(SLICE_MAX_US / 4);

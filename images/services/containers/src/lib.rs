@@ -37,6 +37,7 @@ mod slices;
 pub mod slicing;
 mod snapshots;
 mod spans;
+mod translation;
 mod tunnels;
 mod turns;
 mod uploads;
@@ -48,7 +49,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
-use base::{Instant, NodeId};
+use base::{Duration, Instant, NodeId};
 use blobs::{Blobs, Store};
 use bytes::Bytes;
 use crypto::Digest;
@@ -112,6 +113,8 @@ pub struct Containers {
     awaits_slice: bool,
     /// Whether the latest slice went to images and starts rather than to a program.
     is_preparing: bool,
+    /// The time that each processor has spent on programs and images.
+    busy: Vec<Duration>,
     tunnels: Tunnels,
     migrations: Migrations,
     fences: Fences,
@@ -180,6 +183,7 @@ impl Containers {
             runs: RunningReplicas::default(),
             awaits_slice: false,
             is_preparing: false,
+            busy: alloc::vec![Duration::ZERO; start.processors],
             tunnels: Tunnels::new(id, probe, seed),
             migrations: Migrations::default(),
             fences: Fences::default(),
@@ -343,7 +347,7 @@ impl Service for Containers {
             Event::Paused(since) => self.scheduler.handle_pause(since, now),
             Event::Date(origin) => self.handle_date(origin),
             Event::Slice(slice) => self.handle_slice(slice, now),
-            Event::Workers(job) => self.handle_job(job, now),
+            Event::Workers(finished) => self.handle_job(finished, now),
             Event::Network(event) => self.handle_network(event, now),
             _ => {}
         }

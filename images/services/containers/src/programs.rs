@@ -10,13 +10,13 @@ use alloc::sync::Arc;
 
 use base::LiteMap;
 use blobs::Store;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use crypto::{Digest, Hasher};
 use sched::state::Revision;
 use wasi::Program;
 use wasm::{Problem, TranslateError, Translator};
 
-use super::slices::STEP_BYTES;
+use super::translation::{Purpose, Translation};
 
 /// A program that needs more than this is large, so that a few cannot use up the budget.
 const SMALL_MAX_BYTES: usize = 1 << 20;
@@ -58,7 +58,9 @@ struct Load {
     borrowed_bytes: usize,
     /// The part of the budget that the translation may use.
     local_bytes: usize,
-    translator: Result<Box<Translator>, TranslateError>,
+    /// `None` while a worker has it. The load then stays, because it accounts for that memory.
+    translation: Option<Box<Translation>>,
+    is_wanted: bool,
     /// Set in the second attempt, which is made because a disk may return a wrong sector once. That attempt
     /// reads on after an error: only the digest tells whether damage is the cause.
     hasher: Option<Hasher>,
@@ -66,7 +68,6 @@ struct Load {
     /// The disk reads a block while the previous one is translated.
     read: Option<blobs::Id>,
     ahead: Bytes,
-    untranslated: Bytes,
 }
 
 pub(super) struct Programs {
@@ -107,7 +108,10 @@ impl Programs {
     pub(super) fn prune(&mut self, is_wanted: &dyn Fn(&Digest) -> bool) {
         self.loaded.retain(|digest, it| it.is_running() || is_wanted(digest));
         for load in &mut self.loads {
-            load.take_if(|load| !is_wanted(&load.digest));
+            load.take_if(|load| {
+                load.is_wanted = is_wanted(&load.digest);
+                !load.is_wanted && load.translation.is_some()
+            });
         }
     }
 
@@ -144,12 +148,25 @@ impl Programs {
         }
     }
 
+    /// Gives away a translation that has bytes to work on.
+    pub(super) fn lend(&mut self) -> Option<Box<Translation>> {
+        self.loads.iter_mut().flatten().find_map(|it| it.translation.take_if(|it| it.has_bytes()))
+    }
+
+    /// Undoes [`Programs::lend`].
+    pub(super) fn take_back(&mut self, is_large: bool, translation: Box<Translation>) {
+        match &mut self.loads[usize::from(is_large)] {
+            Some(load) if load.is_wanted => load.translation = Some(translation),
+            place => *place = None,
+        }
+    }
+
     /// Does a bounded amount of work. Returns the image that has turned out to be useless.
     pub(super) fn work(&mut self, store: &mut Store) -> Option<(Digest, Failure)> {
         let place = self.loads.iter_mut().find(|it| it.as_ref().is_some_and(Load::has_work))?;
-        let Load { digest, borrowed_bytes, local_bytes, translator, hasher, .. } =
+        let Load { digest, borrowed_bytes, local_bytes, translation, hasher, .. } =
             place.take_if(|load| !load.advance(store))?;
-        let failure = match (translator.and_then(|it| it.finish()), hasher.map(Hasher::finish)) {
+        let failure = match (translation?.finish(), hasher.map(Hasher::finish)) {
             (Ok(module), _) if module.digest() == digest => match Program::new(Arc::new(module)) {
                 Ok(program) => {
                     self.loaded
@@ -200,40 +217,42 @@ impl Load {
     ) -> Load {
         let translated_bytes = borrowed_bytes + local_bytes;
         let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
+        let purpose = Purpose::Load { is_large: borrowed_bytes > 0 };
         Load {
             digest,
             borrowed_bytes,
             local_bytes,
-            translator: Ok(Box::new(Translator::new(&limits))),
+            translation: Some(Translation::new(purpose, Translator::new(&limits))),
+            is_wanted: true,
             hasher,
             next_block: 0,
             read: None,
             ahead: Bytes::new(),
-            untranslated: Bytes::new(),
         }
     }
 
     fn has_work(&self) -> bool {
-        self.read.is_none() || !self.untranslated.is_empty()
+        self.translation.as_ref().is_some_and(|it| self.read.is_none() || it.has_bytes())
     }
 
     /// Translates a piece. Returns false at the end of the attempt.
     fn advance(&mut self, store: &mut Store) -> bool {
-        if self.untranslated.is_empty() {
-            self.untranslated = core::mem::take(&mut self.ahead);
-            self.read = store.read(&self.digest, self.next_block).ok();
-            self.next_block += 1;
-            if let Some(hasher) = &mut self.hasher {
-                hasher.update(&self.untranslated);
-            }
-            return self.read.is_some() || !self.untranslated.is_empty();
+        let Some(translation) = &mut self.translation else { return true };
+        if translation.has_bytes() {
+            translation.step();
+            return true;
         }
-        let piece = &self.untranslated[..self.untranslated.len().min(STEP_BYTES)];
-        match self.translator.as_mut().map(|translator| translator.feed(piece)) {
-            Ok(Ok(count)) => self.untranslated.advance(count),
-            Ok(Err(error)) => self.translator = Err(error),
-            Err(_) => self.untranslated.clear(),
+        if translation.error().is_some() && self.hasher.is_none() {
+            return false;
         }
-        self.translator.is_ok() || self.hasher.is_some()
+        let block = core::mem::take(&mut self.ahead);
+        self.read = store.read(&self.digest, self.next_block).ok();
+        self.next_block += 1;
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(&block);
+        }
+        let has_more = self.read.is_some() || !block.is_empty();
+        translation.add(block);
+        has_more
     }
 }

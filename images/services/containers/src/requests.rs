@@ -235,7 +235,7 @@ impl Containers {
             (Query::Revisions, name) => {
                 name.and_then(|name| views::revisions::list(state, &name)).ok_or(NO_CONTAINER)?
             }
-            (Query::Nodes, _) => views::nodes(state),
+            (Query::Nodes, _) => views::nodes(state, self.id, &self.busy),
             (Query::Images, _) => views::images(state),
             (Query::Groups, _) => views::placement::groups(state),
             (Query::Migrations, _) => views::placement::migrations(state),

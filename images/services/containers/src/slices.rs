@@ -1,26 +1,25 @@
 //! Fills the slices that the node can spare: programs and the translation of images take turns.
-//! A program that has much to do spends its turn on a worker, if one is free.
+//! A translation, or a program that has much to do, spends its turn on a worker if one is free.
 
 use alloc::boxed::Box;
 use core::any::Any;
 
 use base::limits::CONTAINER_SLICE_FUEL;
 use base::{Duration, Instant};
-use service::{Effect, Slice};
+use service::{Effect, FinishedJob, Slice};
 use wasi::Status;
 
 use super::Containers;
 use super::custody::Deferred;
 use super::execution::{Bounds, Execution, Expense};
 use super::runs::RunningReplica;
+use super::translation::{Purpose, Translation};
 
 /// The clock is read after so much fuel.
 const STEP_FUEL: u64 = CONTAINER_SLICE_FUEL / Slice::SIMULATED_STEPS;
 /// A turn with less fuel is not worth waking a worker, and then the first processor. Unlike a time, this
 /// holds with and without emulation.
 const SHORT_TURN_FUEL: u64 = 8 * STEP_FUEL;
-/// The clock is read after so much of an image was translated.
-pub(super) const STEP_BYTES: usize = 2 * 1_024;
 
 impl Containers {
     /// Asks for a slice if the service needs one.
@@ -41,11 +40,18 @@ impl Containers {
         if !self.is_preparing {
             return self.execute(slice, now);
         }
-        slice.fill(&mut || {
+        let took = slice.fill(&mut || {
+            if slice.free_workers > 0
+                && let Some(job) = self.uploads.lend().or_else(|| self.programs.lend())
+            {
+                self.outbox.effects.push_back(Effect::Workers(job));
+                return false;
+            }
             self.uploads.work(&mut self.blobs.store, self.scheduler.state(), &mut self.outbox, now);
             self.start_next(now);
             self.has_preparations()
         });
+        self.busy[0] = self.busy[0] + took;
     }
 
     /// Lets the next program execute if this node still owns it: here, or on a worker.
@@ -61,11 +67,11 @@ impl Containers {
         let usage_max_bytes = run.usage_max_bytes();
         let mut bounds =
             Bounds { step_fuel, steps_max: u64::MAX, logged: run.logged, usage_max_bytes };
+        let is_copied = run.is_leaving || self.snapshots.is_of(id);
+        #[cfg(feature = "slicing")]
+        let is_copied = is_copied && !self.slicer.lends_during_copies();
         // Copies need the process at any time. And input that waits for it must not find it gone again.
-        let may_lend = slice.free_workers > 0
-            && !run.is_leaving
-            && !self.snapshots.is_of(id)
-            && !self.tunnels.has_work();
+        let may_lend = slice.free_workers > 0 && !is_copied && !self.tunnels.has_work();
         if may_lend
             && run.has_long_turns
             && let Some((process, recall)) = run.process.lend()
@@ -82,15 +88,28 @@ impl Containers {
         }
         let mut expense = Expense::default();
         bounds.execute(&mut run.process, slice, &mut expense, now);
+        self.busy[0] = self.busy[0] + expense.time;
         end_turn(run, expense);
         run.rests_until = is_throttled.then(|| now + run.rest);
         self.tunnels.program_ends.handle_slice(epoch);
     }
 
+    pub(super) fn handle_job(&mut self, finished: FinishedJob, now: Instant) {
+        self.busy[finished.processor] = self.busy[finished.processor] + finished.took;
+        let job: Box<dyn Any> = finished.job;
+        match job.downcast::<Execution>().map_err(|job| job.downcast::<Translation>()) {
+            Ok(execution) => self.take_back(*execution, now),
+            Err(Ok(translation)) => match translation.purpose {
+                Purpose::Upload => self.uploads.take_back(translation),
+                Purpose::Load { is_large } => self.programs.take_back(is_large, translation),
+            },
+            Err(Err(_)) => unreachable!("the service has no other jobs"),
+        }
+    }
+
     /// Takes a process back from its worker, and gives it the inputs that have waited.
-    pub(super) fn handle_job(&mut self, job: Box<dyn Any>, now: Instant) {
-        let Ok(job) = job.downcast::<Execution>() else { return };
-        let Execution { run: id, process, expense, .. } = *job;
+    fn take_back(&mut self, execution: Execution, now: Instant) {
+        let Execution { run: id, process, expense, .. } = execution;
         let mut discarded = self.runs.take_discarded(id);
         let Some(run) = discarded.as_mut().or_else(|| self.runs.touch(id)) else { return };
         let deferred = run.process.take_back(process);

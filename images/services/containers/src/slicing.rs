@@ -51,17 +51,20 @@ pub enum ContainerMutant {
     ResetsAnyEpoch,
     /// The tunnels and calls that have waited for a lent process are not told of its return.
     ForgetsWaitingTunnels,
+    /// A process is lent while a snapshot or a migration copies it.
+    LendsDuringCopies,
 }
 
 impl ContainerMutant {
     /// All mutants.
-    pub const ALL: [ContainerMutant; 6] = [
+    pub const ALL: [ContainerMutant; 7] = [
         Self::WritesWithoutFence,
         Self::RepeatsRequests,
         Self::CommitsEarly,
         Self::ThawsWithoutLog,
         Self::ResetsAnyEpoch,
         Self::ForgetsWaitingTunnels,
+        Self::LendsDuringCopies,
     ];
 }
 
@@ -181,6 +184,10 @@ impl Slicer {
 
     pub(super) fn forgets_tunnels(&self) -> bool {
         self.mutant == Some(ContainerMutant::ForgetsWaitingTunnels)
+    }
+
+    pub(super) fn lends_during_copies(&self) -> bool {
+        self.mutant == Some(ContainerMutant::LendsDuringCopies)
     }
 
     pub(super) fn commits_early(&self) -> bool {

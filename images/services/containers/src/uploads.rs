@@ -19,7 +19,7 @@ use wasm::Translator;
 
 use super::outbox::{Awaited, Outbox};
 use super::programs;
-use super::slices::STEP_BYTES;
+use super::translation::{Purpose, Translation};
 use crate::request::Request;
 
 const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);
@@ -63,7 +63,8 @@ enum Stage {
 struct Upload {
     connection: u64,
     write: blobs::Id,
-    translator: Option<Box<Translator>>,
+    /// `None` while a worker has it, and once it is finished.
+    translation: Option<Box<Translation>>,
     size_bytes: usize,
     stage: Stage,
     /// Until when the upload may wait for room, once it has begun to.
@@ -79,13 +80,15 @@ pub(super) struct Uploads {
     current: Option<Upload>,
     /// The first parts of the uploads that wait. Their memory is counted with their connections.
     queue: VecDeque<Part>,
+    /// Whether a worker has a translation. Even if that upload is given up, the next waits for its memory.
+    is_lent: bool,
 }
 
 impl Uploads {
     /// An image is rejected if validating it takes more than `translated_bytes`.
     pub(super) fn new(translated_bytes: usize) -> Uploads {
         let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
-        Uploads { limits, current: None, queue: VecDeque::new() }
+        Uploads { limits, current: None, queue: VecDeque::new(), is_lent: false }
     }
 
     pub(super) fn handle_part(
@@ -120,12 +123,12 @@ impl Uploads {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.current.is_none() && self.queue.is_empty()
+        self.current.is_none() && !self.is_lent && self.queue.is_empty()
     }
 
     /// Whether the next upload can begin once there is memory for it.
     pub(super) fn has_next(&self) -> bool {
-        self.current.is_none() && !self.queue.is_empty()
+        self.current.is_none() && !self.is_lent && !self.queue.is_empty()
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -146,6 +149,22 @@ impl Uploads {
     /// Whether [`Uploads::work`] would make progress.
     pub(super) fn has_work(&self) -> bool {
         matches!(self.current, Some(Upload { stage: Stage::Working { is_blocked: false, .. }, .. }))
+            && !self.is_lent
+    }
+
+    /// Gives the translation away if it has bytes to work on.
+    pub(super) fn lend(&mut self) -> Option<Box<Translation>> {
+        let translation = self.current.as_mut()?.translation.take_if(|it| it.has_bytes())?;
+        self.is_lent = true;
+        Some(translation)
+    }
+
+    /// Undoes [`Uploads::lend`].
+    pub(super) fn take_back(&mut self, translation: Box<Translation>) {
+        self.is_lent = false;
+        if let Some(upload) = &mut self.current {
+            upload.translation = Some(translation);
+        }
     }
 
     /// Does a bounded amount of work.
@@ -193,13 +212,13 @@ impl Uploads {
         match store.begin() {
             Ok(write) => {
                 store.skip_hashing(write);
-                let translator = Some(Box::new(Translator::measuring(&self.limits)));
+                let translator = Translator::measuring(&self.limits);
                 let connection = part.connection;
                 let stage = Stage::Receiving { until: Instant::ORIGIN };
                 let upload = Upload {
                     connection,
                     write,
-                    translator,
+                    translation: Some(Translation::new(Purpose::Upload, translator)),
                     size_bytes: 0,
                     stage,
                     waits_until: None,
@@ -244,18 +263,17 @@ impl Upload {
         outbox: &mut Outbox,
         now: Instant,
     ) -> Result<(), ServiceError> {
-        let (Stage::Working { part, is_blocked }, Some(translator)) =
-            (&mut self.stage, &mut self.translator)
+        let (Stage::Working { part, is_blocked }, Some(translation)) =
+            (&mut self.stage, &mut self.translation)
         else {
             return Ok(());
         };
-        if !part.untranslated.is_empty() {
-            let piece = &part.untranslated[..part.untranslated.len().min(STEP_BYTES)];
-            part.untranslated.advance(
-                translator
-                    .feed(piece)
-                    .map_err(|it| invalid(programs::explain(it, budget_bytes)))?,
-            );
+        if let Some(error) = translation.error() {
+            return Err(invalid(programs::explain(*error, budget_bytes)));
+        } else if translation.has_bytes() {
+            translation.step();
+        } else if !part.untranslated.is_empty() {
+            translation.add(core::mem::take(&mut part.untranslated));
         } else if !part.unwritten.is_empty() {
             let written = store.write(self.write, &part.unwritten);
             let is_full = matches!(written, Err(blobs::Error::Full));
@@ -277,8 +295,8 @@ impl Upload {
         } else if !part.is_last {
             outbox.respond(part.id, Response::Http(Box::new(http::Response::text(NEXT_PART, ""))));
             self.stage = Stage::Receiving { until: now + IDLE_MAX };
-        } else if let Some(translator) = self.translator.take() {
-            let module = Arc::new(translator.finish().map_err(invalid)?);
+        } else if let Some(translation) = self.translation.take() {
+            let module = Arc::new(translation.finish().map_err(invalid)?);
             let code_bytes = programs::bytes_to_borrow(module.heap_bytes(), budget_bytes);
             let digest = wasi::Program::new(module).map_err(invalid)?.module().digest();
             store

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use base::{Instant, Timestamp};
+use base::{Duration, Instant, NodeId, Timestamp};
 use sched::capacity::Host;
 use sched::resources::{BANDWIDTH, CPU, Load, MEMORY, STORAGE};
 use sched::state::{Exit, Former, Holding, Replica, State};
@@ -291,7 +291,8 @@ fn lost_run(container: &ContainerStatus) -> Option<Value> {
     (lost > 0).then(|| Value::text(text))
 }
 
-pub(super) fn nodes(state: &State) -> Record {
+/// Only the node `own` knows how `busy` its processors have been.
+pub(super) fn nodes(state: &State, own: NodeId, busy: &[Duration]) -> Record {
     struct Row<'a> {
         key: NodeKey,
         node: &'a Node,
@@ -319,7 +320,12 @@ pub(super) fn nodes(state: &State) -> Record {
             list(&mut row.node.profile.labels.iter().map(|(name, value)| format!("{name}:{value}")))
         })
         .build();
-    Record::default().with("nodes", nodes)
+    let processors = Listing::of(busy.iter().enumerate())
+        .column("node", |_| own.get())
+        .column("processor", |(number, _)| *number)
+        .column("containers_ms", |(_, time)| time.as_millis())
+        .build();
+    Record::default().with("nodes", nodes).with("processors", processors)
 }
 
 /// Words with commas between them, or null.

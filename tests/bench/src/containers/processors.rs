@@ -1,11 +1,12 @@
 //! One node with several processors, in turns with the same image on one.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::http::{Generator, Pace};
-use harness::{resp, threads, wait};
-use hostkit::clock;
+use harness::{program, resp, threads, wait};
+use hostkit::{clock, image};
 use launcher::creation::Options;
 use serde_json::json;
 
@@ -14,6 +15,8 @@ use crate::machines::{self, Testbed, wait_until};
 use crate::{Arguments, meter};
 
 const CONNECTIONS: usize = 16;
+const WARM_UP: usize = 1_000;
+const GO_SERVER: &str = "target/examples/go.wasm";
 const WRITES: usize = 2_000;
 const IDLE_FOR: Duration = Duration::from_secs(5);
 
@@ -24,11 +27,12 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         format!(
             "one node of 256 MiB, medians of {turns} turns, each with new machines; computing: two \
              replicas of zlib until both end; serving: {CONNECTIONS} clients of two replicas of \
-             server.wasm, which computes next to nothing; writing: p99 of {WRITES} SETs of one client on \
+             the example in Go, after {WARM_UP} requests; writing: p99 of {WRITES} SETs of one client on \
              two processors, beside a replica that spins, and beside a thread of the host that does; \
              idle: the machine for {IDLE_FOR:?}"
         ),
     );
+    build_go_server()?;
     let mut samples: [Vec<f64>; 4] = Default::default();
     for _ in 0..turns {
         let one = boot(args, 1)?;
@@ -48,10 +52,17 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     }
     let [computing, serving, writing, idle] = samples.map(|all| median(&all));
     figures.add("computing_two_to_one", computing, "x").at_least(1.7);
-    figures.add("serving_two_to_one", serving, "x");
+    figures.add("serving_two_to_one", serving, "x").at_least(1.4);
     figures.add("write_p99_replica_to_host_thread", writing, "x").at_most(1.5);
     figures.add("idle_eight_to_one", idle, "x").at_most(1.1);
     Ok(())
+}
+
+fn build_go_server() -> Result<()> {
+    let root = image::root()?;
+    let mut go = Command::new(root.join("scripts/toolchains/run"));
+    go.args(["go", "-C", "docs/examples/go", "build", "-o"]).arg(root.join(GO_SERVER));
+    program::run(go.current_dir(root).envs([("GOOS", "wasip1"), ("GOARCH", "wasm")])).map(drop)
 }
 
 fn boot(args: &Arguments, cpus: u16) -> Result<Testbed> {
@@ -88,12 +99,12 @@ fn computing(cluster: &Testbed) -> Result<f64> {
 
 /// Requests per second.
 fn serving(cluster: &Testbed) -> Result<f64> {
-    cluster.run_guest("server", "hello", "--replicas 2")?;
-    wait_until("the server answers", || Ok(super::greets(cluster, 1, "hello")))?;
-    let mut generator = Generator::connect(cluster.mesh_port(1), CONNECTIONS, "GET", "hello")?;
+    cluster.run(&["run", GO_SERVER, "--replicas", "2"])?;
+    wait_until("the server answers", || Ok(cluster.proxy(1, "go", "/")?.ok().is_ok()))?;
+    let mut generator = Generator::connect(cluster.mesh_port(1), CONNECTIONS, "GET", "go")?;
     // The emulator translates code when it first runs.
-    generator.run(Pace::Closed, |tally| tally.sent < 300)?.without_failures()?;
-    let tally = generator.run(Pace::Closed, |tally| tally.elapsed < Duration::from_secs(3))?;
+    generator.run(Pace::Closed, |tally| tally.sent < WARM_UP)?.without_failures()?;
+    let tally = generator.run(Pace::Closed, |tally| tally.elapsed < Duration::from_secs(5))?;
     Ok(tally.without_failures()?.per_second())
 }
 

@@ -2,7 +2,6 @@
 
 use base::{Instant, NodeId};
 
-use super::workers::Finished;
 use crate::plan::Action;
 
 /// A future event.
@@ -13,7 +12,7 @@ pub(super) enum Event {
     /// A disk operation completes.
     DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A worker returns its job.
-    JobDone { id: NodeId, boot: u64, job: Finished },
+    JobDone { id: NodeId, boot: u64, job: node::FinishedJob },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
     /// A node gets the processor that it shares with the others.

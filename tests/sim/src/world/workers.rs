@@ -6,7 +6,7 @@
 use std::cell::Cell;
 
 use base::{Duration, NodeId};
-use node::Job;
+use node::{FinishedJob, Job};
 
 use super::World;
 use super::event::Event;
@@ -17,14 +17,6 @@ const STEP: (Duration, Duration) = (Duration::from_micros(400), Duration::from_m
 /// While faults are injected, one worker in so many stands still before it returns its job.
 const STALLS_EVERY: u64 = 100;
 const STALL_MAX: Duration = Duration::from_secs(5);
-
-/// A job that a worker has run.
-#[derive(Debug)]
-pub(super) struct Finished {
-    processor: usize,
-    job: Box<dyn Job>,
-    took: Duration,
-}
 
 impl World {
     /// Runs a job, and schedules its return.
@@ -42,16 +34,16 @@ impl World {
             let most = Duration::from_nanos(STALL_MAX.as_nanos() >> self.prng.below(8));
             took = took + self.prng.duration_between(Duration::ZERO, most);
         }
-        let (boot, job) = (self.machine(id).boot, Finished { processor, job, took });
+        let (boot, job) = (self.machine(id).boot, FinishedJob { processor, job, took });
         self.queue.push(self.now + took, Event::JobDone { id, boot, job });
     }
 
-    pub(super) fn return_job(&mut self, id: NodeId, boot: u64, finished: Finished) {
-        let (now, Finished { processor, job, took }) = (self.now, finished);
+    pub(super) fn return_job(&mut self, id: NodeId, boot: u64, finished: FinishedJob) {
+        let (now, processor, took) = (self.now, finished.processor, finished.took);
         let machine = self.machine_mut(id);
         let local = machine.local(now);
         let Some(node) = machine.node.as_mut().filter(|_| machine.boot == boot) else { return };
-        node.handle_job(processor, job, took, local);
+        node.handle_job(finished, local);
         self.trace.log(now, || {
             format!("processor {processor} of node {id} returns its job after {took}")
         });

@@ -90,6 +90,8 @@ found! {
         "cut without a fault";
     a_tunnel_that_waits_for_a_process_that_has_returned:
         Bug::Containers(ContainerMutant::ForgetsWaitingTunnels), Some(Profile::Containers), "liveness";
+    a_process_that_is_lent_while_it_is_copied:
+        Bug::Containers(ContainerMutant::LendsDuringCopies), Some(Profile::Containers), "is lent";
     a_subscriber_that_is_not_told_of_a_snapshot:
         Bug::Kv(kv::Mutant::SubscribersMissSnapshots), Some(Profile::Etcd), "subscribers";
     a_script_that_is_not_rolled_back:

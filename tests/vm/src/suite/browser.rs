@@ -53,3 +53,7 @@ pub fn names(world: &mut World) -> Result<()> {
 pub fn many_nodes(world: &mut World) -> Result<()> {
     run(world, "many", &["--nodes", "32"])
 }
+
+pub fn processors(world: &mut World) -> Result<()> {
+    run(world, "processors", &["--nodes", "1", "--cpus", "2"])
+}

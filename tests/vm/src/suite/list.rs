@@ -152,6 +152,7 @@ pub const AREAS: &[Area] = &[
         default("example-application", 90, workloads::example::is_applied).uses(&[APPLICATION]),
         default("workers", 90, workloads::processors::run_containers),
         full("workers-eight", 180, workloads::processors::share_work).alone(),
+        full("workers-stall", 180, workloads::processors::stall).alone(),
         full("workers-migration", 480, workloads::processors::migrate).alone().soak(),
         full("hangs", 90, workloads::updates::hangs),
         full("rollback", 180, workloads::history::rolls_back),
@@ -298,6 +299,7 @@ pub const AREAS: &[Area] = &[
         full("browser-locked", 180, browser::locked).uses(&[BROWSER]),
         full("browser-looks", 420, browser::looks).uses(&[BROWSER]),
         full("browser-names", 120, browser::names).uses(&[BROWSER]),
+        full("browser-processors", 180, browser::processors).uses(&[BROWSER]),
         full("browser-32", 600, browser::many_nodes).alone().uses(&[BROWSER]),
     ]},
     Area { name: "launcher", summary: "the command line, and its packages", tests: &[

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::encrypted::User;
-use harness::qmp::Monitor;
+use harness::qmp::{self, Monitor};
 use harness::{Cluster, TIMEOUT, threads, wait};
 use hostkit::clock;
 use serde_json::json;
@@ -21,11 +21,19 @@ fn busy(cluster: &Cluster, node: u16, processors: u64) -> Result<Vec<f64>> {
     (0..processors).map(|number| cluster.sample(node, &name(number))).collect()
 }
 
+/// The number of jobs that the first worker of a node has returned.
+fn jobs(cluster: &Cluster, node: u16) -> Result<u64> {
+    let count = cluster.json(node, "/v1/processors")?["processors"][1]["jobs"].as_u64();
+    count.context("the node has no worker")
+}
+
 /// A node with two processors takes twice the requests, and does all for a program that a worker has.
 pub fn run_containers(world: &mut World) -> Result<()> {
     require_guests()?;
     let cluster = &world.boot(&["--nodes", "1", "--cpus", "2"])?;
-    cluster.run(&worker("web", ""))?;
+    cluster.run(&worker("web", "--replicas 0"))?;
+    ensure!(jobs(cluster, 1)? > 0, "the first processor has translated the upload");
+    cluster.run(&["scale", "web", "1"])?;
     cluster.run(&worker("compute", "--no-port --replicas 2 --cpu 900 compute"))?;
     wait::until("the worker computes", WITHIN, || Ok(busy(cluster, 1, 2)?[1] > 1.0))?;
     for count in 1..=50 {
@@ -37,6 +45,10 @@ pub fn run_containers(world: &mut World) -> Result<()> {
         ensure!(snapshot["verified"] == true && snapshot["fuel"].as_u64() > Some(0), "{snapshot}");
     }
     ensure_no_restart(cluster, "compute")?;
+    for (command, field) in [("netio status", "busy_ms"), ("schedule nodes", "containers_ms")] {
+        let shown = cluster.shell_json(1, command)?["processors"].take();
+        ensure!(shown[1][field].as_u64() > Some(900) && shown[2].is_null(), "{command}: {shown}");
+    }
     cluster.run(&["rm", "compute"])?;
     wait::until("the worker rests", WITHIN, || {
         let before = busy(cluster, 1, 2)?[1];
@@ -57,6 +69,33 @@ pub fn share_work(world: &mut World) -> Result<()> {
     println!("the processors have these shares of the work: {shares:.3?}");
     ensure!(shares[1..].iter().all(|share| *share >= 0.1), "the shares are {shares:.3?}");
     ensure_no_restart(cluster, "compute")
+}
+
+/// While the leader's worker stands still with one program, the leader leads, stores and serves another.
+pub fn stall(world: &mut World) -> Result<()> {
+    require_guests()?;
+    let cluster = &world.boot(&["--cpus", "2"])?;
+    let leader = cluster.leader(None)?;
+    for (name, options) in [("web", ""), ("compute", "--no-port compute")] {
+        cluster.run(&worker(name, options))?;
+        if nodes_of(cluster, 1, name)? != [leader] {
+            cluster.run(&["migrate", name, "--to", &leader.to_string()])?;
+        }
+    }
+    expect_answer(cluster, "web", "/store", "stored")?;
+    wait::until("the worker computes", WITHIN, || Ok(busy(cluster, leader, 2)?[1] > 1.0))?;
+    let term = cluster.raft(leader)?["term"].take();
+    let stalled = qmp::with_first_processor_alone(cluster, leader, || {
+        let (before, started) = (jobs(cluster, leader)?, clock::now());
+        while started.elapsed() < Duration::from_secs(5) {
+            expect_answer(cluster, "web", "/store", "stored")?;
+        }
+        ensure!(jobs(cluster, leader)? == before, "the worker has not stood still");
+        Ok(before)
+    })?;
+    wait::until("the worker goes on", WITHIN, || Ok(jobs(cluster, leader)? > stalled + 10))?;
+    ensure!(cluster.raft(leader)?["term"] == term, "there was an election");
+    ["web", "compute"].into_iter().try_for_each(|name| ensure_no_restart(cluster, name))
 }
 
 /// A program moves between nodes with one and two processors on a busy host. Nobody is elected, and its
