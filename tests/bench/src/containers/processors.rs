@@ -82,8 +82,8 @@ fn idle(cluster: &Testbed) -> Result<f64> {
 fn computing(cluster: &Testbed) -> Result<f64> {
     cluster.run_guest("zlib", "zlib", "--no-port --replicas 0")?;
     let job = json!({
-        "image": "zlib", "replicas": 2, "ports": [], "restart": "never", "cpu_limit_millis": 0,
-        "resources": { "cpu_millis": 400, "memory_bytes": 8 << 20 },
+        "image": "zlib", "replicas": 2, "ports": [], "restart": "never",
+        "resources": { "cpu_millis": 400, "cpu_limit_millis": 0, "memory_bytes": 8 << 20 },
     });
     cluster.put_container("zlib", &job)?;
     wait_until("the programs start", || Ok(!cluster.running(1)?.is_empty()))?;
