@@ -1,7 +1,7 @@
 //! Runs a program in wasmi and tinywasm: translated in advance, without fuel, otherwise with their defaults.
 
 use std::cell::RefCell;
-use std::sync::Arc;
+use std::rc::Rc;
 
 use tinywasm::types::{ImportKind, WasmValue};
 
@@ -59,7 +59,7 @@ pub fn tinywasm(binary: &[u8]) -> impl Fn() -> Vec<u8> {
     let module = tinywasm::parse_bytes(binary).unwrap();
     move || {
         let (mut store, mut imports) = (tinywasm::Store::default(), tinywasm::Imports::new());
-        let wasi = Arc::new(RefCell::new(Wasi::default()));
+        let wasi = Rc::new(RefCell::new(Wasi::default()));
         for import in &module.imports {
             let ImportKind::Function(ty) = import.kind else { panic!("not a function") };
             let (name, wasi, ty) =
