@@ -2178,11 +2178,18 @@ components:
           type: array
           items:
             type: object
-            required: [processor, busy_ms, jobs]
+            required: [processor, busy_ms, jobs, flows]
             properties:
               processor: {type: integer}
               busy_ms: {type: integer}
               jobs: {type: integer}
+              queue: {type: integer, nullable: true}
+              received: {type: integer, nullable: true}
+              sent: {type: integer, nullable: true}
+              passed: {type: integer, nullable: true}
+              dropped: {type: integer, nullable: true}
+              out_of_order: {type: integer, nullable: true}
+              flows: {type: integer}
     ScheduleNodes:
       type: object
       required: [nodes]

@@ -23,6 +23,7 @@ mod service_mesh;
 pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
 pub use meshconfig as config;
 pub use service_mesh::{
-    Attempt, Counters, Event, Explained, FrontDoor, Host, MESH_PORT, Output, REPLICA_CHECK_NETWORK,
-    REPLICA_NETWORK, Request, Resolution, ServiceMesh, callee_for, callee_of,
+    Attempt, Counters, Decisions, Event, Explained, FrontDoor, Host, MESH_PORT, Output,
+    REPLICA_CHECK_NETWORK, REPLICA_NETWORK, Report, Request, Resolution, ServiceMesh, Update,
+    callee_for, callee_of,
 };

@@ -1,7 +1,7 @@
 //! Where an instance listens: at an address, or at those of a DNS name.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use core::fmt;
 use core::str::FromStr;
 
@@ -17,7 +17,7 @@ pub enum Location {
     /// At this address.
     Fixed(Address),
     /// At the addresses that each node finds for this name.
-    Named(Rc<NamedAddress>),
+    Named(Arc<NamedAddress>),
 }
 
 /// A DNS name and a port.
@@ -51,7 +51,7 @@ impl Location {
                 Err("expected host:PORT for a program on the host; a node has no localhost")
             }
             "mesh" => Err("this names a service; make that the backend of a rule instead"),
-            _ => Ok(Location::Named(Rc::new(NamedAddress { name: name.into(), port }))),
+            _ => Ok(Location::Named(Arc::new(NamedAddress { name: name.into(), port }))),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::{Ipv4Addr, SocketAddrV4};
@@ -81,7 +81,7 @@ impl fmt::Display for Address {
 /// They are stored as one string of `KEY=VALUE` lines in the order of the keys, because thousands of
 /// instances have them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Labels(Option<Rc<str>>);
+pub struct Labels(Option<Arc<str>>);
 
 impl Labels {
     /// No pairs.
@@ -127,7 +127,7 @@ impl Labels {
     }
 
     /// Their storage, which may be replaced by an equal string.
-    pub fn storage(&mut self) -> Option<&mut Rc<str>> {
+    pub fn storage(&mut self) -> Option<&mut Arc<str>> {
         self.0.as_mut()
     }
 

@@ -58,6 +58,18 @@ pub struct Usage {
     pub bytes: usize,
 }
 
+impl core::ops::Add for Usage {
+    type Output = Usage;
+
+    fn add(self, Usage { requests, waiting, bytes }: Usage) -> Usage {
+        Usage {
+            requests: self.requests + requests,
+            waiting: self.waiting + waiting,
+            bytes: self.bytes + bytes,
+        }
+    }
+}
+
 const SHARED: [Resource; 3] =
     [Resource::Memory, Resource::ClientConnections, Resource::InstanceConnections];
 
@@ -162,6 +174,10 @@ impl Shares {
     #[inline]
     pub(crate) fn poll_shortage(&mut self) -> Option<Shortage> {
         self.shortages.pop()
+    }
+
+    pub(crate) fn tenant_count(&self) -> usize {
+        self.tenants.len()
     }
 
     pub(crate) fn usage(&self, tenant: Tenant) -> Usage {

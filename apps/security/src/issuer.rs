@@ -42,6 +42,8 @@ pub struct Issuer {
     fresh: Range<u64>,
     /// How far the clocks of the members are from the cluster's date.
     spread: Spread,
+    /// Counts the changes that [forks](Issuer::fork) have to follow.
+    revision: u64,
 }
 
 /// How far some clocks are from a date, in seconds.
@@ -75,6 +77,7 @@ impl Issuer {
             derived: None,
             fresh: 0..0,
             spread: Spread::default(),
+            revision: 0,
         }
     }
 
@@ -85,7 +88,7 @@ impl Issuer {
         let days = |seconds: u64| seconds.saturating_add(DAY / 2) / DAY * DAY;
         let spread = Spread { behind: days(behind), ahead: days(ahead) };
         if core::mem::replace(&mut self.spread, spread) != spread {
-            self.fresh = 0..0;
+            self.end_period();
         }
     }
 
@@ -93,11 +96,11 @@ impl Issuer {
     pub fn set_state(&mut self, state: &Arc<State>) {
         if state.authorities != self.state.authorities {
             self.derived = None;
-            self.fresh = 0..0;
+            self.end_period();
         } else if state.certificates != self.state.certificates
             || state.additions != self.state.additions
         {
-            self.fresh = 0..0;
+            self.end_period();
         }
         self.state = state.clone();
     }
@@ -106,12 +109,29 @@ impl Issuer {
     pub fn set_key(&mut self, key: &SealingKey) {
         self.key = key.clone();
         self.derived = None;
+        self.end_period();
+    }
+
+    fn end_period(&mut self) {
         self.fresh = 0..0;
+        self.revision += 1;
+    }
+
+    /// Changes whenever a [fork](Issuer::fork) has to be replaced.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// An issuer for another processor, with a key and random numbers of its own.
+    pub fn fork(&mut self) -> Issuer {
+        let fork = Issuer::new(self.key.clone(), self.random.fork());
+        Issuer { state: self.state.clone(), spread: self.spread, ..fork }
     }
 
     /// Mixes new bits into the issuer's random generator.
     pub fn reseed(&mut self, bits: &[u8]) {
         self.random.reseed(bits);
+        self.revision += 1;
     }
 
     /// Forks a random generator for a connection.

@@ -33,6 +33,12 @@ impl Frame {
         Some(Frame { buffer, start: start as u32, end: end as u32 })
     }
 
+    /// Prepares the frame for a move to another processor, where dropping it will not take the lock of its
+    /// pool. The pool's owner gets the buffer back with [`Pool::collect_loans`](crate::Pool::collect_loans).
+    pub fn lend(&self) {
+        self.buffer.pool().lend(crate::buffer::Base(self.buffer.base()));
+    }
+
     #[inline]
     fn length(&self) -> usize {
         (self.end - self.start) as usize

@@ -21,6 +21,7 @@ extern crate alloc;
 mod buffer;
 mod chain;
 mod frame;
+mod loans;
 mod pool;
 mod region;
 mod returns;

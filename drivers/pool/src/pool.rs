@@ -9,6 +9,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use spin::Mutex;
 
 use crate::buffer::Base;
+use crate::loans::Loans;
 use crate::{BURST, Frame, PAGE_BYTES, PacketBuffer, Region};
 
 /// A fixed number of equal buffers. Clones share the same pool, and are cheap.
@@ -18,12 +19,13 @@ pub struct Pool(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     /// The memory of all buffers.
-    _region: Region,
+    region: Region,
     /// The difference between device addresses and addresses of the processor, modulo 2^64.
     to_device: u64,
     buffer_bytes: usize,
     buffers: usize,
     state: Mutex<State>,
+    loans: Loans,
     exhausted: AtomicU64,
     copied_bytes: AtomicU64,
 }
@@ -32,7 +34,7 @@ struct Shared {
 struct State {
     /// Free buffers; the capacity is reserved at the start, so that it never allocates again.
     ///
-    /// Invariant: a buffer is either in here once, or in exactly one live `PacketBuffer`.
+    /// Invariant: a buffer is in here once, in exactly one live `PacketBuffer`, or a loan that has come back.
     free: Vec<Base>,
     /// A single handle that represents all buffers in use: counting each of them would take two atomic
     /// operations per packet.
@@ -75,11 +77,12 @@ impl Pool {
         let free = (0..buffers).rev().map(base).collect();
         let to_device = region.device_address().wrapping_sub(region.base().addr().get() as u64);
         Pool(Arc::new(Shared {
-            _region: region,
+            region,
             to_device,
             buffer_bytes,
             buffers,
             state: Mutex::new(State { free, keeper: None }),
+            loans: Loans::new(buffers),
             exhausted: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
         }))
@@ -185,10 +188,41 @@ impl Pool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Returns buffers to the free list. If they are the last ones in use, the caller receives the handle
+    fn index_of(&self, Base(base): Base) -> usize {
+        (base.addr().get() - self.0.region.base().addr().get()) / self.0.buffer_bytes
+    }
+
+    /// See [`Frame::lend`].
+    pub(crate) fn lend(&self, base: Base) {
+        self.0.loans.lend(self.index_of(base));
+    }
+
+    /// Makes the [lent](Frame::lend) buffers that have been dropped free again.
+    pub fn collect_loans(&self) {
+        self.0.loans.collect(|index| {
+            // SAFETY: the offset of a buffer that the region holds.
+            let base = Base(unsafe { self.0.region.base().add(index * self.0.buffer_bytes) });
+            // The caller has a handle of the pool, so this is not the last one.
+            drop(self.make_free(&[base]));
+        });
+    }
+
+    /// Takes buffers whose handles are gone. If they are the last ones in use, the caller receives the handle
     /// that represented them, and must drop it when nothing in the pool is borrowed any more.
     #[inline]
     pub(crate) fn give_back(&self, bases: &[Base]) -> Option<Pool> {
+        if self.0.loans.is_used() { self.give_back_each(bases) } else { self.make_free(bases) }
+    }
+
+    #[inline(never)]
+    fn give_back_each(&self, bases: &[Base]) -> Option<Pool> {
+        let mut own = heapless::Vec::<Base, BURST>::new();
+        own.extend(bases.iter().copied().filter(|it| !self.0.loans.take_back(self.index_of(*it))));
+        if own.is_empty() { None } else { self.make_free(&own) }
+    }
+
+    #[inline]
+    fn make_free(&self, bases: &[Base]) -> Option<Pool> {
         let mut state = self.0.state.lock();
         state.free.extend_from_slice(bases);
         debug_assert!(state.free.len() <= self.0.buffers, "a buffer was returned twice");

@@ -158,3 +158,36 @@ fn a_packet_in_several_frames_is_copied_only_on_demand() {
     assert!(chain().into_single().is_none());
     assert_eq!(pool.free(), CHAIN_FRAMES_MAX + 2);
 }
+
+#[test]
+fn lent_buffers_come_back_once_from_another_thread() {
+    const BUFFERS: usize = 70;
+    let pool = Pool::on_heap(BUFFERS, PAGE_BYTES);
+    let (sender, receiver) = std::sync::mpsc::channel::<(u32, pool::Frame)>();
+    let other = std::thread::spawn(move || {
+        receiver.iter().for_each(|(number, frame)| assert_eq!(*frame, number.to_le_bytes()));
+    });
+    for number in 0..20_000_u32 {
+        let mut frame = loop {
+            pool.collect_loans();
+            match pool.allocate_frame() {
+                Some(frame) => break frame,
+                None => std::thread::yield_now(),
+            }
+        };
+        frame.append_copy(&number.to_le_bytes());
+        if number % 3 > 0 {
+            frame.lend();
+            sender.send((number, frame)).unwrap();
+        }
+    }
+    drop(sender);
+    other.join().unwrap();
+    pool.collect_loans();
+    let frame = pool.allocate_frame().unwrap();
+    frame.lend();
+    drop(frame);
+    assert_eq!(pool.free(), BUFFERS - 1, "only the owner touches the free list");
+    pool.collect_loans();
+    assert_eq!(pool.free(), BUFFERS);
+}

@@ -13,10 +13,12 @@ export function processors(node) {
   const { body, before } = watch(node, "/v1/processors");
   if (!body || body.processors.length < 2 || isOffline(node)) return null;
   const elapsedMs = body.uptime_ms - (before?.uptime_ms ?? Number.POSITIVE_INFINITY);
-  /** @type {(processor: number, name: "busy_ms" | "jobs") => number | undefined} */
+  /** @type {(processor: number, name: "busy_ms" | "jobs" | "received" | "passed") => number | undefined} */
   const perSecond = (processor, name) => {
-    const [now, old] = [body.processors[processor], before?.processors[processor]];
-    return now && old && elapsedMs > 0 ? (1000 * (now[name] - old[name])) / elapsedMs : undefined;
+    const [now, old] = [body.processors[processor]?.[name], before?.processors[processor]?.[name]];
+    return typeof now === "number" && typeof old === "number" && elapsedMs > 0
+      ? (1000 * (now - old)) / elapsedMs
+      : undefined;
   };
   return card(
     `Processors of node ${node}`,
@@ -26,6 +28,10 @@ export function processors(node) {
         Processor: (it) => `${it.processor} (${it.processor === 0 ? "event loop" : "worker"})`,
         "#Busy": (it) => percent(perSecond(it.processor, "busy_ms")),
         "#Jobs/s": (it) => count(perSecond(it.processor, "jobs")),
+        "#Queue": (it) => count(it.queue),
+        "#Frames/s": (it) => count(perSecond(it.processor, "received")),
+        "#Passed on/s": (it) => count(perSecond(it.processor, "passed")),
+        "#Flows": (it) => count(it.flows),
       },
     ),
   );

@@ -9,11 +9,11 @@ mod etcd;
 mod failures;
 mod handshakes;
 mod http;
-mod identities;
 mod insecure;
 mod outside;
 mod protocol;
 mod redis;
+mod sharding;
 mod stacks;
 mod streams;
 mod visitors;
@@ -284,7 +284,7 @@ impl Clients {
             return false;
         }
         let Some(mut stack) = stack_mut(&mut self.stacks, socket.nic) else { return false };
-        let is_greeted = self.encryption.identities.client_hellos.contains_key(&socket);
+        let is_greeted = self.encryption.identities.client_hellos.contains_key(&socket.into());
         let need = if is_greeted { host::Need::Session } else { stack.prepare(socket.id) };
         if need != host::Need::Nothing {
             let is_ready = self.meet_need(socket, need, kv, now);

@@ -246,13 +246,10 @@ fn netio(what: NetioView, view: &View<'_>) -> Outcome {
                 view.machine;
             let status =
                 traffic::views::status(traffic, view.settings.path, Interrupts { devices, timer });
-            record(status.with("processors", reports::processors(view)))
+            record(status.with("processors", reports::processors::list(view)))
         }
         NetioView::Packets => record(traffic::views::packets(traffic, view.packets)),
-        NetioView::Flows => {
-            let now_ns = view.now.as_nanos();
-            record(traffic::views::flows(traffic, FLOWS_LISTED, FlowOrder::Recent, now_ns))
-        }
+        NetioView::Flows => list_flows(FLOWS_LISTED, FlowOrder::Recent, view),
         NetioView::Offloads => listing(traffic::views::offloads(traffic)),
         NetioView::Stats => {
             listing(traffic::views::stats(traffic, &view.clients.stacks, view.links))
@@ -271,7 +268,12 @@ fn flows(arguments: &[Vec<u8>], view: &View<'_>) -> Option<Outcome> {
             number => count = parse(number)?,
         }
     }
-    Some(record(traffic::views::flows(view.traffic, count, order, view.now.as_nanos())))
+    Some(list_flows(count, order, view))
+}
+
+fn list_flows(count: usize, order: FlowOrder, view: &View<'_>) -> Outcome {
+    let of_shards = reports::processors::flows_of_shards(view);
+    record(traffic::views::flows(view.traffic, &of_shards, count, order, view.now.as_nanos()))
 }
 
 fn listing(listing: shell::Listing) -> Outcome {

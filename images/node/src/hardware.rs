@@ -9,6 +9,7 @@ use service::{
     BootDisk, Capability, DiskLayout, Identity, Machine, MachineArea, Start, Stop, Volume,
     VolumeDefinition,
 };
+use shard::{Layout, Sharding};
 use store::{Kind, Partition};
 use telemetry::{Instruments, Probe};
 
@@ -21,6 +22,8 @@ use crate::settings::Settings;
 pub struct Hardware {
     /// The number of processors that run, of which all but the first take [jobs](crate::Output::Job).
     pub processors: usize,
+    /// Set if several processors share the connections of the mesh: see [`Hardware::choose_shards`].
+    pub sharding: Option<Sharding>,
     /// Frame buffers.
     pub packets: Pool,
     /// Disk buffers.
@@ -59,6 +62,7 @@ impl Hardware {
     pub fn simulated(packets: Pool, disk_sectors: u64, memory_bytes: usize) -> Hardware {
         Hardware {
             processors: 1,
+            sharding: None,
             packets,
             blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
             disk_sectors,
@@ -75,6 +79,13 @@ impl Hardware {
             fresh_bits: Vec::new,
             instruments: None,
         }
+    }
+
+    /// Up to `wanted` shards, as far as a machine has the processors and the heap for them.
+    pub fn choose_shards(wanted: usize, processors: usize, memory_bytes: usize) -> Option<Layout> {
+        let clients = MemoryPlan::of(memory_bytes).ok()?.connections.clients;
+        Layout::choose(wanted, processors, memory_bytes, clients)
+            .filter(|layout| MemoryPlan::of(memory_bytes - layout.memory_bytes()).is_ok())
     }
 
     /// The disk buffers to allocate for services, before it is known which partitions the disk has.
@@ -135,6 +146,7 @@ impl Hardware {
                 zone: settings.zone.as_ref(),
                 offer: &settings.offer,
                 processors: self.processors,
+                shards: self.sharding.as_ref().map_or(0, |it| it.layout.workers),
                 tracing: &settings.tracing,
                 outside: settings.outside.map(|it| it.address.into()),
                 resolvers: &settings.resolvers,

@@ -54,7 +54,7 @@ fn node(page: &mut Page, view: &View<'_>) {
         "Time in which the event loop has worked.",
         Seconds(view.traffic.busy.as_nanos()),
     );
-    processors(page, view);
+    crate::reports::processors::write_metrics(page, view);
     page.gauge("coterie_heap_bytes", "Heap memory in use.", view.machine.heap_bytes);
     let help = "Heap size.";
     page.gauge("coterie_heap_capacity_bytes", help, view.machine.heap_capacity_bytes);
@@ -67,22 +67,6 @@ fn node(page: &mut Page, view: &View<'_>) {
     page.metric("coterie_interrupts_total", "counter", "Interrupts handled.");
     page.sample("coterie_interrupts_total", "source=\"device\"", view.machine.device_interrupts);
     page.sample("coterie_interrupts_total", "source=\"timer\"", view.machine.timer_interrupts);
-}
-
-fn processors(page: &mut Page, view: &View<'_>) {
-    page.gauge("coterie_processors", "Processors that the node uses.", view.processors().count());
-    let busy = view.processors().map(|(number, work)| (number, Seconds(work.busy.as_nanos())));
-    let help = "Time in which each processor has worked.";
-    page.metric("coterie_processor_busy_seconds_total", "counter", help).by("processor", busy);
-    let jobs = view.processors().map(|(number, work)| (number, work.jobs));
-    let help = "Jobs that each processor has run as a worker.";
-    page.metric("coterie_processor_jobs_total", "counter", help).by("processor", jobs);
-    let help = "Time in which the first processor has waited for a worker to unlock the heap.";
-    page.counter(
-        "coterie_heap_wait_seconds_total",
-        help,
-        Seconds(view.machine.heap_wait.as_nanos()),
-    );
 }
 
 fn disk(page: &mut Page, view: &View<'_>) {

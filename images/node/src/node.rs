@@ -44,6 +44,7 @@ mod proposals;
 mod publishing;
 mod requests;
 mod seizure;
+mod sharding;
 mod shutdown;
 mod slices;
 mod snapshots;
@@ -91,6 +92,7 @@ pub struct Node {
     /// The services that wait for a slice, by the code of their [`wire::ServiceId`].
     slices: VecDeque<u8>,
     workers: Workers,
+    sharded: Option<Box<sharding::Sharded>>,
     /// Pending requests to the services.
     waiting: Waiting,
     held: Held,
@@ -167,7 +169,13 @@ impl Node {
         if !self.state.is_serving() {
             return self.traffic.drop_early(nic);
         }
-        let Some(frame) = self.traffic.receive(nic, frame, now) else { return };
+        let frame = match &mut self.sharded {
+            Some(sharded) if nic == Nic::Cluster => sharded.shards.steer(frame, now),
+            _ => Some(frame),
+        };
+        let Some(frame) = frame.and_then(|frame| self.traffic.receive(nic, frame, now)) else {
+            return;
+        };
         match nic {
             Nic::Cluster => {
                 self.pending = self.pending.max(Pending::Log);
@@ -241,6 +249,7 @@ impl Node {
             self.timekeeper.poll_timeout(),
             self.probe.get().poll_timeout(),
             self.routed.as_ref().map(|it| it.poll_timeout()),
+            self.sharded.as_ref().filter(|_| is_serving).and_then(|it| it.poll_timeout()),
         ]);
         let traffic = self.traffic.poll_timeout();
         let work =
@@ -307,7 +316,7 @@ impl Node {
 
     #[cfg(test)]
     pub(crate) fn tls_counts(&self) -> crate::statistics::TlsCounts {
-        self.clients.counts().tls
+        self.client_counts().tls
     }
 
     /// Number of malformed messages from peers.

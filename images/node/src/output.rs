@@ -22,6 +22,8 @@ pub enum Output {
     /// Run a job on the processor with this number, and return it with [`crate::Node::handle_job`]. That
     /// processor is not the first, and has no other job.
     Job(usize, Box<dyn Job>),
+    /// Deliver a parcel to the shard on the processor with this number, after the earlier ones.
+    Parcel(usize, shard::Parcel),
     /// Write to the console.
     Console(Vec<u8>),
     /// The reply to a request made with [`crate::Node::execute`].

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod memory;
+pub(crate) mod processors;
 
 use acl::Caller;
 use base::{Duration, Instant};
@@ -13,7 +14,6 @@ use telemetry::LogBuffer;
 use wire::FrameError;
 
 use crate::statistics::ClientCounts;
-use crate::view::View;
 
 /// `net`: packet buffers, client connections, and links to other nodes.
 pub(crate) fn network(
@@ -53,15 +53,6 @@ pub(crate) fn network(
         .column("dropped", |(_, link)| link.dropped)
         .build();
     record.with("peers", peers).with("refused", refused)
-}
-
-/// What each processor has done.
-pub(crate) fn processors(view: &View<'_>) -> Listing {
-    Listing::of(view.processors())
-        .column("processor", |(number, _)| *number)
-        .column("busy_ms", |(_, work)| work.busy.as_millis())
-        .column("jobs", |(_, work)| work.jobs)
-        .build()
 }
 
 /// `disk`: the durable log.

@@ -65,6 +65,8 @@ pub struct Settings {
     pub ring_size: u16,
     /// The most processors that the node uses.
     pub processors_max: usize,
+    /// The most processors that share the connections of the mesh.
+    pub shards: usize,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.

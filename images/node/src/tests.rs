@@ -12,5 +12,7 @@ mod mesh;
 mod mesh_names;
 mod pacing;
 mod security;
+mod shards;
 mod trace;
+mod workers;
 pub(crate) mod world;

@@ -21,7 +21,7 @@ use crate::services::Services;
 use crate::settings::Settings;
 use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
-use crate::workers::{Work, Workers};
+use crate::workers::Workers;
 
 /// A view of the node's state for reports.
 pub(crate) struct View<'a> {
@@ -48,6 +48,7 @@ pub(crate) struct View<'a> {
     pub(crate) messages_refused: u64,
     pub(crate) machine: MachineReport,
     pub(crate) workers: &'a Workers,
+    pub(crate) shards: Option<&'a shard::Shards>,
     pub(crate) memory: &'a MemoryPlan,
     pub(crate) now: Instant,
     /// The other nodes and this one, each with the URL of its console.
@@ -70,11 +71,5 @@ pub(crate) trait HealthSource {
 impl View<'_> {
     pub(crate) fn health(&self) -> Health {
         self.health.health(self.now)
-    }
-
-    /// What each processor has done, with its number.
-    pub(crate) fn processors(&self) -> impl Iterator<Item = (usize, Work)> {
-        let first = Work { jobs: 0, busy: self.traffic.busy };
-        [first].into_iter().chain(self.workers.work()).enumerate()
     }
 }

@@ -1,5 +1,6 @@
 //! What a service declares, so that the node need not know it by name.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -7,7 +8,9 @@ use acl::Area;
 use store::{Kind, Partition};
 use wire::ServiceId;
 
-use crate::{MachineDefinition, Offer, RedisCommand, Route, ShellCommand, Start, Started};
+use crate::{
+    MachineDefinition, Offer, RedisCommand, Route, Shard, ShardStart, ShellCommand, Start, Started,
+};
 
 /// Static description of a service.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub struct Definition {
     pub messages: ServiceId,
     /// Starts the service; `None` if this node does not run it.
     pub start: fn(Start<'_>) -> Started,
+    /// Starts one of the service's shards, if it has [`Capability::Shards`].
+    pub start_shard: Option<fn(ShardStart) -> Box<dyn Shard>>,
     /// The error message on a node that does not run the service.
     pub absence: &'static str,
     /// The parts of the contract that the service uses beside the common one.
@@ -63,6 +68,7 @@ impl Definition {
             area,
             messages,
             start,
+            start_shard: None,
             absence: "",
             capabilities: &[],
             redis: &[],
@@ -109,6 +115,8 @@ pub enum Capability {
     Network,
     /// Know the users, certificates and secrets, and the [key](crate::Start::sealing) that opens them.
     Secrets,
+    /// Exchange letters with the service's [shards](Definition::start_shard). Only one service can.
+    Shards,
     /// Sign with the node's [`Identity`](crate::Identity). Only one service can.
     Signing,
     /// Do background work in the processor time that the node can spare.

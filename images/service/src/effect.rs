@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kvproto::Command;
 
 use crate::{
-    AnyCall, Call, Capability, Job, MachineEffect, MemoryEffect, NetworkEffect, RequestId,
+    AnyCall, Call, Capability, Job, Letter, MachineEffect, MemoryEffect, NetworkEffect, RequestId,
     Response, SecretsEffect, SigningEffect, Ticket,
 };
 
@@ -54,6 +54,8 @@ pub enum Effect {
     Network(NetworkEffect),
     /// Replace the node's key.
     Secrets(SecretsEffect),
+    /// Send a letter to the service's shard on the processor with this number.
+    Shards(usize, Letter),
     /// Tell the node about signatures and signers.
     Signing(SigningEffect),
     /// Cause one [`Event::Slice`](crate::Event::Slice) when the node has done its own work. The service must
@@ -88,6 +90,7 @@ impl Effect {
             Effect::Memory(_) => Some(Capability::Memory),
             Effect::Network(_) => Some(Capability::Network),
             Effect::Secrets(_) => Some(Capability::Secrets),
+            Effect::Shards(..) => Some(Capability::Shards),
             Effect::Signing(_) => Some(Capability::Signing),
             Effect::Slice => Some(Capability::Slice),
             Effect::Workers(_) => Some(Capability::Workers),

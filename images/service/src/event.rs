@@ -8,7 +8,7 @@ use block::BlockCompletion;
 use bytes::Bytes;
 
 use crate::{
-    AnyCall, Capability, FinishedJob, MemoryEvent, NetworkEvent, RequestId, SecretsEvent,
+    AnyCall, Capability, FinishedJob, Letter, MemoryEvent, NetworkEvent, RequestId, SecretsEvent,
     SigningEvent, Slice,
 };
 
@@ -66,6 +66,8 @@ pub enum Event<'a> {
     Network(NetworkEvent<'a>),
     /// The users, certificates and secrets have changed, or their key has.
     Secrets(SecretsEvent<'a>),
+    /// A letter from the service's shard on the processor with this number.
+    Shards(usize, Letter),
     /// Something has changed that decides what the node may sign.
     Signing(SigningEvent),
     /// The service may do background work, after [`Effect::Slice`](crate::Effect::Slice).
@@ -95,6 +97,7 @@ impl Event<'_> {
             Event::Memory(_) => Some(Capability::Memory),
             Event::Network(_) => Some(Capability::Network),
             Event::Secrets(_) => Some(Capability::Secrets),
+            Event::Shards(..) => Some(Capability::Shards),
             Event::Signing(_) => Some(Capability::Signing),
             Event::Slice(_) => Some(Capability::Slice),
             Event::Workers(_) => Some(Capability::Workers),

@@ -17,14 +17,17 @@ mod capability;
 mod definition;
 mod effect;
 mod event;
+pub mod handshake;
 mod identity;
 mod job;
 mod local;
 mod offer;
 mod outcome;
+mod peers;
 pub mod query;
 mod request;
 mod response;
+mod shard;
 mod slice;
 mod start;
 mod state_machine;
@@ -54,11 +57,13 @@ pub use local::LocalStreams;
 pub use net::host::Datagram;
 pub use offer::{Labels, Offer};
 pub use outcome::Outcome;
+pub use peers::Peers;
 pub use request::{
     AnyOperation, NEXT_PART, Needs, RedisCommand, Request, RequestId, Route, RouteArguments,
     ShellCommand, parse,
 };
 pub use response::{ErrorCode, Response, ServiceError, forbidden, invalid};
+pub use shard::{Letter, Permit, Shard, ShardStart, Window};
 pub use slice::Slice;
 pub use start::{
     BootDisk, ImageSlot, Machine, MachineArea, MemorySizes, Start, Started, Stop, Volume,

@@ -69,6 +69,12 @@ impl StreamId {
         self.connection().0 & LOCAL != 0
     }
 
+    /// The other end of a connection within the node.
+    pub fn other_end(self) -> StreamId {
+        let (number, side) = self.number_and_side();
+        StreamId::local(number, 1 - side)
+    }
+
     fn local(number: u64, side: usize) -> StreamId {
         StreamId(Nic::Cluster, ConnectionId(LOCAL | number << 1 | side as u64))
     }

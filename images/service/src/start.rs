@@ -27,6 +27,8 @@ pub struct Start<'a> {
     pub offer: &'a Offer,
     /// The number of processors that the node uses: the first one, and its workers.
     pub processors: usize,
+    /// The number of workers that have a [shard](crate::Shard), from processor 1 on.
+    pub shards: usize,
     /// The node's settings for sampling and export.
     pub tracing: &'a Tracing,
     /// The node's address on the clients' network, if it has one.

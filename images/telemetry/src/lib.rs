@@ -84,6 +84,14 @@ pub struct TraceBudget {
 }
 
 impl TraceBudget {
+    /// For a processor that only opens spans, and [hands them over](Tracer::hand_over).
+    pub const OPENING: TraceBudget = TraceBudget {
+        tracer: Capacity { live_spans: 1, histograms: 0, recorder_bytes: 0, store_bytes: 0 },
+        marks_bytes: 0,
+        watches: 0,
+        imported_bytes: 0,
+    };
+
     /// The budget of the smallest node, times `scale`.
     pub fn new(scale: usize) -> TraceBudget {
         let kib = 1_024 * scale;

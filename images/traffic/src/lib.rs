@@ -9,6 +9,7 @@
 
 extern crate alloc;
 
+mod flow;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use netio::{Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket, Ni
 use pool::Frame;
 use service::Nic;
 
+pub use self::flow::{Flow, note_flow};
 pub use self::plan::Origin;
 pub use netio::Latencies;
 
@@ -92,6 +94,8 @@ pub struct Traffic {
     turns: Latencies,
     /// The total of all iterations, including those without frames.
     pub busy: Duration,
+    /// The counters of the queue pair that the first processor has of the cluster's NIC.
+    first_queue: Option<NetStatistics>,
     /// The delay of the last frame, until it is taken.
     delay: Option<Delay>,
 }
@@ -106,6 +110,7 @@ impl Traffic {
             costs: Latencies::new(),
             turns: Latencies::new(),
             busy: Duration::ZERO,
+            first_queue: None,
             delay: None,
         }
     }
@@ -125,7 +130,7 @@ impl Traffic {
             return None;
         }
         let flow = FlowKey::of_frame(&frame);
-        self.note_flow(flow.as_ref(), frame.len(), now);
+        note_flow(&mut self.flows, flow.as_ref(), frame.len(), now);
         Some(frame)
     }
 
@@ -164,6 +169,16 @@ impl Traffic {
         self.send(nic, plan::class_of_client(flow.as_ref()), flow, frame, now);
     }
 
+    /// Queues a frame of a shard, which counts its flows itself. There must be room for [`Origin::Other`].
+    pub fn send_of_shard(&mut self, frame: Frame, now: Instant) {
+        self.send(Nic::Cluster, plan::OTHER, None, frame, now);
+    }
+
+    /// Whether the class of the mesh's frames has a rate limit.
+    pub fn shapes_mesh(&self) -> bool {
+        self.cluster.classes.shape(plan::OTHER).is_some()
+    }
+
     fn send(&mut self, nic: Nic, class: Class, flow: Option<FlowKey>, frame: Frame, now: Instant) {
         let packet = NetworkPacket { frame, class, flow, since_ns: now.as_nanos() };
         // Rejected frames are counted there.
@@ -194,7 +209,7 @@ impl Traffic {
     pub fn poll_transmit(&mut self, now: Instant) -> Option<(Nic, Frame)> {
         for nic in [Nic::Cluster, Nic::Outside] {
             if let Some(packet) = self.gate_mut(nic).take(now) {
-                self.note_flow(packet.flow.as_ref(), packet.frame.len(), now);
+                note_flow(&mut self.flows, packet.flow.as_ref(), packet.frame.len(), now);
                 if packet.since_ns < now.as_nanos()
                     && packet.class == plan::class_of_link(Urgency::Bulk)
                 {
@@ -224,8 +239,24 @@ impl Traffic {
         self.flows.handle_timeout(now.as_nanos());
     }
 
-    /// Handles a report of a NIC.
-    pub fn handle_nic(&mut self, nic: Nic, report: NicReport, now: Instant) {
+    /// The counters of the queue pair that the first processor has of the cluster's NIC.
+    pub fn first_queue(&self) -> Option<NetStatistics> {
+        self.first_queue
+    }
+
+    /// Handles a report of a NIC, and the sum of the counters of its `further` queue pairs.
+    pub fn handle_nic(
+        &mut self,
+        nic: Nic,
+        mut report: NicReport,
+        further: NetStatistics,
+        now: Instant,
+    ) {
+        if nic == Nic::Cluster {
+            self.first_queue = Some(report.statistics);
+            report.statistics =
+                report.statistics + NetStatistics { receive_ring: 0, transmit_ring: 0, ..further };
+        }
         let gate = self.gate_mut(nic);
         let span = now.since(gate.rated_at);
         if span >= RATE_OVER {
@@ -266,14 +297,6 @@ impl Traffic {
             assert!(is_shaped, "a burst holds a frame");
         }
         Ok(class)
-    }
-
-    /// Counts a frame for its flow, and as a reply to the flow in the other direction.
-    fn note_flow(&mut self, flow: Option<&FlowKey>, bytes: usize, now: Instant) {
-        if let Some(flow) = flow {
-            self.flows.record(flow, bytes, now.as_nanos());
-            self.flows.note_answer(flow, now.as_nanos());
-        }
     }
 
     fn gate(&self, nic: Nic) -> &Gate {

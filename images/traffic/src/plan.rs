@@ -71,7 +71,7 @@ const NEIGHBOURS: Class = class(3);
 const LOG: Class = class(4);
 const REDIS: Class = class(5);
 const HTTP: Class = class(6);
-const OTHER: Class = Class::LAST;
+pub(super) const OTHER: Class = Class::LAST;
 
 /// Local ports of services, and the classes of their packets.
 const SERVICES: [(u16, Class); 3] = [(RESP_PORT, REDIS), (HTTP_PORT, HTTP), (ETCD_PORT, REDIS)];

@@ -7,15 +7,15 @@ use net::host;
 use net::links::Links;
 use netio::limits::FLOWS_MAX;
 use netio::{
-    Class, ClassStatistics, FlowMetadata, FlowStatistics, LatencyHistogram, NetStatistics,
-    OffloadCounts, OffloadSet, ZeroCopyPath,
+    Class, ClassStatistics, FlowStatistics, LatencyHistogram, NetStatistics, OffloadCounts,
+    OffloadSet, ZeroCopyPath,
 };
 use pool::Pool;
 use service::Nic;
 use shell::{Listing, Record, Value};
 
 use super::plan::ClassPlan;
-use super::{Gate, Latencies, Traffic, plan};
+use super::{Flow, Gate, Latencies, Traffic, plan};
 
 /// The counters of the network stack on each NIC, if the node has that NIC.
 pub type StackCounters = [(Nic, Option<host::Counters>); 2];
@@ -72,9 +72,9 @@ pub const CLASS_FIGURES: [ClassFigure; 5] = [
 ];
 
 /// The median, in thousandths.
-const P50: u64 = 500;
+pub(crate) const P50: u64 = 500;
 /// The 99th percentile, in thousandths.
-const P99: u64 = 990;
+pub(crate) const P99: u64 = 990;
 
 /// The names of the NICs.
 pub const NICS: [&str; 2] = ["cluster", "outside"];
@@ -222,25 +222,30 @@ pub enum FlowOrder {
 }
 
 impl FlowOrder {
-    fn rank(self, flow: &FlowMetadata) -> Option<u64> {
+    fn rank(self, flow: &Flow) -> Option<u64> {
         match self {
-            FlowOrder::Recent => None,
+            FlowOrder::Recent => Some(flow.last_seen),
             FlowOrder::Bytes => Some(flow.bytes),
             FlowOrder::Packets => Some(flow.packets),
-            FlowOrder::Latency => flow.latency.percentile_ns(P99),
+            FlowOrder::Latency => flow.answer_p99,
         }
     }
 }
 
-/// `netio flows`: the first `count` active flows.
-pub fn flows(traffic: &Traffic, count: usize, order: FlowOrder, now_ns: u64) -> Record {
+/// `netio flows`: the first `count` active flows, among those of the first processor and of the shards.
+pub fn flows(
+    traffic: &Traffic,
+    of_shards: &[Flow],
+    count: usize,
+    order: FlowOrder,
+    now_ns: u64,
+) -> Record {
     let counts = traffic.flows.statistics();
-
-    let mut flows: Vec<_> = traffic.flows.iter().collect();
+    let own = traffic.flows.iter().map(|flow| Flow::new(0, flow));
+    let mut flows = Vec::from_iter(own.chain(of_shards.iter().copied()));
     flows.sort_by_cached_key(|flow| Reverse(order.rank(flow)));
-
     Record::default()
-        .with("active", counts.active)
+        .with("active", counts.active + of_shards.len())
         .with("room", FLOWS_MAX)
         .with("new", counts.inserted)
         .with("evicted", counts.evicted)
@@ -248,7 +253,7 @@ pub fn flows(traffic: &Traffic, count: usize, order: FlowOrder, now_ns: u64) -> 
         .with("flows", flow_rows(flows.into_iter().take(count), now_ns))
 }
 
-fn flow_rows<'a>(flows: impl Iterator<Item = &'a FlowMetadata>, now_ns: u64) -> Listing {
+fn flow_rows(flows: impl Iterator<Item = Flow>, now_ns: u64) -> Listing {
     let end = |address, port| match port {
         Some(port) => Value::text(core::net::SocketAddr::new(address, port)),
         None => Value::text(address),
@@ -265,9 +270,10 @@ fn flow_rows<'a>(flows: impl Iterator<Item = &'a FlowMetadata>, now_ns: u64) -> 
         })
         .column("packets", |it| it.packets)
         .column("bytes", |it| it.bytes)
-        .column("seen_ms_ago", |it| now_ns.saturating_sub(it.last_seen_ns) / 1_000_000)
-        .column("answer_us_p50", |it| micros(&it.latency, P50))
-        .column("answer_us_p99", |it| micros(&it.latency, P99))
+        .column("seen_ms_ago", |it| now_ns.saturating_sub(it.last_seen) / 1_000_000)
+        .column("answer_us_p50", |it| it.answer_p50.map(|nanos| nanos / 1_000))
+        .column("answer_us_p99", |it| it.answer_p99.map(|nanos| nanos / 1_000))
+        .column("processor", |it| it.processor)
         .build()
 }
 

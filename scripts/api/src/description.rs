@@ -178,8 +178,11 @@ pub struct Description {
     /// The accelerator.
     pub accel: Accel,
     /// Processors per node.
-    #[serde(default = "cpus_default")]
+    #[serde(default = "one")]
     pub cpus: u16,
+    /// How many of them share the connections of the mesh.
+    #[serde(default = "one")]
+    pub shards: u16,
     /// Memory per node, in MiB.
     pub memory_mib: u32,
     /// Disk per node, in MiB.
@@ -234,7 +237,7 @@ pub struct Description {
     pub disk_dir: Option<PathBuf>,
 }
 
-fn cpus_default() -> u16 {
+fn one() -> u16 {
     1
 }
 
@@ -246,6 +249,12 @@ fn ring_size_default() -> u16 {
 pub const HTTP_OFFSET: u16 = 1_000;
 
 impl Description {
+    /// The queue pairs that the NIC of a node should have: one for the first processor, and one for each
+    /// shard on another.
+    pub fn queue_pairs(&self) -> u16 {
+        if self.shards > 1 { self.cpus.min(1 + self.shards) } else { 1 }
+    }
+
     /// Whether a node has keys for the ledger.
     pub fn has_key(&self, node: u16) -> bool {
         self.has_keys && node <= self.founders || self.invited.contains(&node)
@@ -345,6 +354,7 @@ impl Description {
             machine: Machine::Q35,
             accel: Accel::Tcg,
             cpus: 1,
+            shards: 1,
             memory_mib: 64,
             disk_mib: 256,
             port_base: 7_100,

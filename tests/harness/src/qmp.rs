@@ -57,3 +57,15 @@ pub fn with_first_processor_alone<T>(
 fn packet(command: &str) -> Vec<u8> {
     format!("+${command}#{:02x}", command.bytes().fold(0, u8::wrapping_add)).into()
 }
+
+/// The time for which the host has run the first processor of a node. The node's own count would include the
+/// time in which other threads have the host's cores.
+///
+/// # Errors
+/// If QEMU does not name its thread.
+pub fn first_processor_time(cluster: &Cluster, node: u16) -> anyhow::Result<Duration> {
+    let mut monitor = Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
+    let thread = monitor.execute("query-cpus-fast", json!({}))?[0]["thread-id"].take();
+    let counts = std::fs::read_to_string(format!("/proc/{thread}/schedstat"))?;
+    Ok(Duration::from_nanos(counts.split(' ').next().unwrap_or_default().parse()?))
+}

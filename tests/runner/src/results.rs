@@ -13,7 +13,7 @@ use harness::program;
 use crate::selection::{Resource, Test, Tier};
 
 /// Variables that change what a test does. With one of them, its result says nothing about a usual run.
-const OVERRIDES: [&str; 9] = [
+const OVERRIDES: [&str; 10] = [
     "BUSY_SECONDS",
     "CHROMIUM",
     "CONSOLE_FILES",
@@ -23,6 +23,7 @@ const OVERRIDES: [&str; 9] = [
     "STREAMS",
     "VM_CPUS",
     "VM_IMAGE",
+    "VM_SHARDS",
 ];
 
 /// A folder with a file for each test that has passed: the digest of its inputs, and its duration in seconds.

@@ -73,7 +73,8 @@ impl World {
             let value = std::env::var(variable).ok().filter(|_| !options.contains(&option))?;
             Some([option.to_owned(), value])
         };
-        let more = [("--image", "VM_IMAGE"), ("--cpus", "VM_CPUS")].map(from_variable);
+        let more = [("--image", "VM_IMAGE"), ("--cpus", "VM_CPUS"), ("--shards", "VM_SHARDS")]
+            .map(from_variable);
         let more = more.iter().flatten().flatten().map(String::as_str);
         cluster.up(&Vec::from_iter(options.iter().copied().chain(more)))?;
         Ok(cluster)

@@ -9,6 +9,8 @@ pub enum Bug {
     Kv(kv::Mutant),
     /// A bug in what runs containers.
     Containers(containers_service::slicing::ContainerMutant),
+    /// The mesh confirms a removal while a shard still routes by an older version.
+    RemovalsIgnoreShards,
 }
 
 impl Bug {
@@ -16,7 +18,9 @@ impl Bug {
     pub fn all() -> impl Iterator<Item = Bug> {
         let raft = raft::Mutant::ALL.into_iter().map(Bug::Raft);
         let containers = containers_service::slicing::ContainerMutant::ALL.map(Bug::Containers);
-        raft.chain(kv::Mutant::ALL.map(Bug::Kv)).chain(containers)
+        raft.chain(kv::Mutant::ALL.map(Bug::Kv))
+            .chain(containers)
+            .chain([Bug::RemovalsIgnoreShards])
     }
 
     /// The name of the bug.
@@ -25,6 +29,7 @@ impl Bug {
             Bug::Raft(mutant) => format!("{mutant:?}"),
             Bug::Kv(mutant) => format!("{mutant:?}"),
             Bug::Containers(mutant) => format!("{mutant:?}"),
+            Bug::RemovalsIgnoreShards => format!("{self:?}"),
         }
     }
 

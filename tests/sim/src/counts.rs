@@ -33,6 +33,8 @@ counters! {
         Jobs,
         /// Workers that stood still with a job.
         WorkerStalls,
+        /// Parcels between the processors of a node with shards.
+        Parcels,
         /// Nodes that were paused.
         Pauses,
         /// Leaders that were paused for longer than an election takes.

@@ -3,7 +3,9 @@
 use std::net::Ipv4Addr;
 
 use base::{Duration, Instant, NodeId};
-use net::addresses::{GATEWAY_MAC, outside_mac};
+use net::addresses::{
+    CLUSTER_PREFIX, GATEWAY_IP, GATEWAY_MAC, cluster_ip, cluster_mac, outside_mac,
+};
 use net::host::{Config, ConnectionId, HostStack};
 use node::Outside;
 use pool::{Frame, PAGE_BYTES, Pool};
@@ -58,6 +60,7 @@ impl Response {
 #[derive(Debug)]
 pub struct Call {
     connection: ConnectionId,
+    is_on_cluster: bool,
     unsent: Vec<u8>,
     received: Vec<u8>,
     until: Instant,
@@ -67,6 +70,8 @@ pub struct Call {
 #[derive(Debug)]
 pub struct Host {
     pub(crate) stack: HostStack,
+    /// If it has this second NIC, its requests to the mesh use the network of the cluster, where shards are.
+    cluster: Option<HostStack>,
     packets: Pool,
 }
 
@@ -82,7 +87,21 @@ impl Host {
             mtu: 1_500,
         };
         let packets = Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES);
-        Host { stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN), packets }
+        Host {
+            stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN),
+            cluster: None,
+            packets,
+        }
+    }
+
+    /// Gives it the address of the gateway on the network of the cluster, without the faults of that.
+    pub(crate) fn join_cluster_network(&mut self, seed: u64) {
+        let (mac, address, prefix) = (GATEWAY_MAC, GATEWAY_IP, CLUSTER_PREFIX);
+        let config = Config { mac, address, prefix, gateway: None, ports: Vec::new(), mtu: 1_500 };
+        let mut stack = HostStack::new(config, self.packets.clone(), seed, Instant::ORIGIN);
+        let ids = (1..=base::limits::CLUSTER_NODES_MAX as u16).map(crate::plan::node);
+        stack.set_neighbours(ids.map(|id| (cluster_ip(id), cluster_mac(id))));
+        self.cluster = Some(stack);
     }
 
     /// Tells it the hardware addresses of all nodes. By itself, it asks for only one per second.
@@ -103,7 +122,10 @@ impl Host {
     pub fn call(&mut self, id: NodeId, request: &Request, now: Instant) -> Call {
         let Request { service, line, body } = request;
         let port = if service.is_some() { mesh::MESH_PORT } else { node::HTTP_PORT };
-        let connection = self.connect(id, port);
+        let cluster = self.cluster.as_mut().filter(|_| service.is_some());
+        let on_cluster =
+            cluster.map(|it| it.connect((cluster_ip(id), port).into()).expect("there is room"));
+        let connection = on_cluster.unwrap_or_else(|| self.connect(id, port));
         let host = service.unwrap_or("node");
         let length = body.len();
         let head = format!(
@@ -111,6 +133,7 @@ impl Host {
         );
         Call {
             connection,
+            is_on_cluster: on_cluster.is_some(),
             unsent: [head.as_bytes(), body].concat(),
             received: Vec::new(),
             until: now + TIMEOUT,
@@ -119,25 +142,29 @@ impl Host {
 
     /// Sends and receives what is possible. Returns the response if the call has ended.
     pub fn advance(&mut self, call: &mut Call, now: Instant) -> Option<Response> {
-        self.stack.poll(now);
-        call.unsent.drain(..self.stack.send(call.connection, &call.unsent));
-        self.receive(call.connection, &mut call.received);
+        let stack = self.cluster.as_mut().filter(|_| call.is_on_cluster).unwrap_or(&mut self.stack);
+        stack.poll(now);
+        call.unsent.drain(..stack.send(call.connection, &call.unsent));
+        receive_all(stack, call.connection, &mut call.received);
         let mut is_over = now >= call.until;
-        is_over |= !call.received.is_empty() && self.stack.is_finished(call.connection);
-        is_over |= self.stack.remote(call.connection).is_none();
+        is_over |= !call.received.is_empty() && stack.is_finished(call.connection);
+        is_over |= stack.remote(call.connection).is_none();
         is_over.then(|| {
-            self.stack.abort(call.connection);
+            stack.abort(call.connection);
             Response::parse(&call.received).unwrap_or_default()
         })
     }
 
     /// Appends all bytes that have arrived on a connection.
     pub(crate) fn receive(&mut self, connection: ConnectionId, buffer: &mut Vec<u8>) {
-        while self.stack.readable(connection) > 0 {
-            self.stack.receive(connection, |bytes| {
-                buffer.extend(bytes);
-                bytes.len()
-            });
+        receive_all(&mut self.stack, connection, buffer);
+    }
+
+    /// Takes a frame from a node on the network of the cluster.
+    pub(crate) fn handle_cluster_frame(&mut self, bytes: &[u8], now: Instant) {
+        if let Some((stack, mut frame)) = self.cluster.as_mut().zip(self.packets.allocate_frame()) {
+            frame.append_copy(bytes);
+            stack.handle_frame(frame, now);
         }
     }
 
@@ -151,9 +178,22 @@ impl Host {
 
     /// The frames to send now.
     pub fn flush(&mut self, now: Instant) -> Vec<Frame> {
-        self.stack.poll(now);
-        self.stack.flush(now);
-        while self.stack.poll_event().is_some() {}
-        std::iter::from_fn(|| self.stack.poll_transmit()).collect()
+        let mut frames = Vec::new();
+        for stack in [&mut self.stack].into_iter().chain(&mut self.cluster) {
+            stack.poll(now);
+            stack.flush(now);
+            while stack.poll_event().is_some() {}
+            frames.extend(std::iter::from_fn(|| stack.poll_transmit()));
+        }
+        frames
+    }
+}
+
+fn receive_all(stack: &mut HostStack, connection: ConnectionId, buffer: &mut Vec<u8>) {
+    while stack.readable(connection) > 0 {
+        stack.receive(connection, |bytes| {
+            buffer.extend(bytes);
+            bytes.len()
+        });
     }
 }

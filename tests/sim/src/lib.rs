@@ -43,6 +43,7 @@ pub mod report;
 pub mod reproduce;
 pub mod runner;
 pub mod scenario;
+mod shards;
 pub mod soak;
 pub mod trace;
 pub mod world;

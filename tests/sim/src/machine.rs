@@ -14,6 +14,7 @@ use crate::http;
 use crate::ledger;
 use crate::local_clock::LocalClock;
 use crate::plan::{Plan, Tuning, node};
+use crate::shards::{self, Shards};
 
 /// The size of each disk.
 pub const DISK_SECTORS: u64 = 128 * 1024;
@@ -85,6 +86,8 @@ pub struct Machine {
     image_blocks: Pool,
     restores_every: Option<u64>,
     has_outside: bool,
+    has_shards: bool,
+    pub(crate) shards: Shards,
     tuning: Tuning,
     bug: Option<Bug>,
     counts: Counts,
@@ -112,7 +115,10 @@ impl Machine {
             id,
             disk: SimDisk::new(DISK_SECTORS, plan.disk_model.clone(), seed),
             node: None,
-            packets: Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES),
+            packets: Pool::on_heap(
+                PACKET_BUFFERS + usize::from(plan.has_shards) * shard::Layout::BUFFERS,
+                PAGE_BYTES,
+            ),
             blocks: Pool::on_heap(BLOCK_BUFFERS, BLOCK_BUFFER_BYTES),
             ledger_blocks: [4, 4].map(|buffers| Pool::on_heap(buffers, BLOCK_BUFFER_BYTES)),
             boot: 0,
@@ -138,6 +144,8 @@ impl Machine {
             image_blocks: Pool::on_heap(1, containers_service::DEFINITION.volumes[0].buffer_bytes),
             restores_every: plan.restores_every,
             has_outside: plan.has_outside(),
+            has_shards: plan.has_shards,
+            shards: Shards::default(),
             tuning: plan.tuning,
             bug,
             counts: Counts::default(),
@@ -220,6 +228,7 @@ impl Machine {
             path: None,
             ring_size: base::limits::RING_SIZE,
             processors_max: base::limits::PROCESSORS_MAX,
+            shards: 1,
             mtu: Settings::MTU_MAX,
             network: None,
             admission_timeout: self.tuning.admission_timeout,
@@ -232,9 +241,15 @@ impl Machine {
             wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
         };
         // Only containers have jobs. A machine may come back with other processors.
-        let workers = self.restores_every.map_or(0, |_| Prng::new(seed ^ 1).below(WORKERS_MAX + 1));
+        let mut prng = Prng::new(seed ^ 1);
+        let has_workers = self.restores_every.is_some() || self.has_shards;
+        let processors = 1 + if has_workers { prng.below(WORKERS_MAX + 1) as usize } else { 0 };
+        let sharding = self.has_shards.then(|| shards::draw(processors, &mut prng)).flatten();
+        let of_shards = sharding.as_ref().map_or(0, |it| it.layout.memory_bytes());
+        let has_queues = sharding.as_ref().is_some_and(|it| it.has_queues);
         let hardware = Hardware {
-            processors: 1 + workers as usize,
+            processors,
+            sharding,
             volumes: Vec::new(),
             link_key: self
                 .first_start_with_key
@@ -250,7 +265,7 @@ impl Machine {
             packets: self.packets.clone(),
             blocks: self.blocks.clone(),
             disk_sectors: self.disk.capacity_sectors(),
-            memory_bytes: MEMORY_BYTES,
+            memory_bytes: MEMORY_BYTES + of_shards,
             identity: self.ledger.map(|members| ledger::identity(self.id, self.cluster, members)),
             has_continuous_clock: self.tuning.lease_reads,
         };
@@ -270,8 +285,13 @@ impl Machine {
         match self.bug {
             Some(Bug::Kv(mutant)) => node.plant(Some(mutant)),
             Some(Bug::Containers(mutant)) => slicer(&mut node).plant(Some(mutant)),
+            Some(Bug::RemovalsIgnoreShards) => node
+                .service_mut::<mesh_service::MeshService>()
+                .expect("it runs")
+                .ignore_shards_in_removals(),
             Some(Bug::Raft(_)) | None => {}
         }
+        self.shards = Shards::start(node.take_shards(), has_queues, now);
         self.node = Some(node);
     }
 
@@ -308,6 +328,7 @@ impl Machine {
         self.counts.increment(Kind::Crashes);
         self.count_node();
         self.node = None;
+        self.shards = Shards::default();
         self.wake = None;
         self.paused_until = None;
         self.hang = None;

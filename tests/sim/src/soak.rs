@@ -206,7 +206,7 @@ impl Soak {
                     let (operation, delay) = self.machines[position].disk.submit(request);
                     self.queue.push(now + delay, Event::Disk { id, operation });
                 }
-                Output::Console(_) | Output::Job(..) => {}
+                Output::Console(_) | Output::Job(..) | Output::Parcel(..) => {}
                 Output::Answer(request, reply) => {
                     self.waiting.remove(&(id, request));
                     match reply {

@@ -38,6 +38,9 @@ const _: () = assert!(CLUSTER_NODES_MAX <= NODE_ID_MAX as usize);
 /// The most processors that a node uses.
 pub const PROCESSORS_MAX: usize = 64;
 
+/// Maximum number of processors of a node that share the connections of the mesh.
+pub const SHARDS_MAX: usize = 16;
+
 /// The highest term and log index accepted in a message. Nobody gets here by counting to the end of 64 bits,
 /// so a message with a made-up number cannot make a node overflow.
 pub const RAFT_NUMBER_MAX: u64 = u64::MAX / 2;

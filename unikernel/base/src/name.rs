@@ -1,6 +1,6 @@
 //! The names that users give to services, containers and other resources.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::fmt;
 use core::str::FromStr;
@@ -12,7 +12,7 @@ use crate::limits::MESH_NAME_MAX_BYTES;
 
 /// A DNS label in lower case, so that any name can be a host name in the mesh. Clones share the text.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Name(Rc<str>);
+pub struct Name(Arc<str>);
 
 impl Name {
     /// The name as text.
@@ -42,7 +42,7 @@ impl Name {
     }
 
     /// Its storage, for interning. It may only be replaced by an equal string.
-    pub fn storage(&mut self) -> &mut Rc<str> {
+    pub fn storage(&mut self) -> &mut Arc<str> {
         &mut self.0
     }
 }

@@ -1,9 +1,12 @@
-//! Passes values from one processor to another, one at a time. Neither ever waits for the other.
+//! Passes values from one processor to another, singly or through a ring. Neither ever waits for the other.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
+extern crate alloc;
+
 #[cfg(all(test, loom))]
 mod model;
+pub mod ring;
 
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 #[cfg(not(all(test, loom)))]
@@ -22,7 +25,33 @@ pub struct Mailbox<T> {
     /// lock is always free, however long the other processor stands still.
     value: Mutex<Option<T>>,
     is_full: AtomicBool,
+    bell: Bell,
+}
+
+/// Tells senders whether a receiver has to be woken. Each side writes and then reads what the other writes, so
+/// at least one of them sees both.
+#[derive(Debug, Default)]
+pub struct Bell {
     is_armed: AtomicBool,
+}
+
+impl Bell {
+    /// Called by a sender after it has left something.
+    pub fn ring(&self) -> Receiver {
+        fence(SeqCst);
+        if self.is_armed.load(Relaxed) { Receiver::Asleep } else { Receiver::Awake }
+    }
+
+    /// Called by the receiver before it looks for the last time, and then sleeps.
+    pub fn arm(&self) {
+        self.is_armed.store(true, Relaxed);
+        fence(SeqCst);
+    }
+
+    /// Undoes [`Bell::arm`].
+    pub fn disarm(&self) {
+        self.is_armed.store(false, Relaxed);
+    }
 }
 
 /// What the sender has to do for the receiver.
@@ -37,7 +66,7 @@ pub enum Receiver {
 
 impl<T> Default for Mailbox<T> {
     fn default() -> Mailbox<T> {
-        Mailbox { value: Mutex::new(None), is_full: false.into(), is_armed: false.into() }
+        Mailbox { value: Mutex::new(None), is_full: false.into(), bell: Bell::default() }
     }
 }
 
@@ -50,8 +79,7 @@ impl<T> Mailbox<T> {
         assert!(!self.is_full(), "the previous value has not been taken");
         *self.value.lock() = Some(value);
         self.is_full.store(true, Release);
-        fence(SeqCst);
-        if self.is_armed.load(Relaxed) { Receiver::Asleep } else { Receiver::Awake }
+        self.bell.ring()
     }
 
     /// Whether there is a value to take.
@@ -70,15 +98,13 @@ impl<T> Mailbox<T> {
     /// Asks to be woken for the next value. Returns whether that is there already; otherwise the receiver may
     /// sleep.
     pub fn arm(&self) -> bool {
-        // Each side writes its flag and then reads the other, so at least one sees both.
-        self.is_armed.store(true, Relaxed);
-        fence(SeqCst);
+        self.bell.arm();
         self.is_full()
     }
 
     /// Undoes [`Mailbox::arm`].
     pub fn disarm(&self) {
-        self.is_armed.store(false, Relaxed);
+        self.bell.disarm();
     }
 }
 

@@ -15,6 +15,7 @@ mod hashing;
 mod latency;
 mod pool;
 mod set;
+mod sharing;
 mod stamp;
 mod status;
 #[cfg(test)]
@@ -30,18 +31,20 @@ use alloc::vec::Vec;
 use base::limits::{MESH_BALANCER_EVENTS_MAX, MESH_SELECTIONS_MAX};
 use base::{Duration, Instant, Prng};
 
-use crate::config::{HealthStatus, InstanceKey, Labels, Registered, TrafficPolicy};
+use crate::config::{HealthStatus, InstanceKey, Labels, Name, Registered, TrafficPolicy};
 use attempt::{Admission, Progress};
 use endpoint::Endpoint;
 use fleet::Fleet;
 use hashing::Table;
 use pool::{Pool, Shortcut};
+use sharing::Sharing;
 
 pub use attempt::{Answer, Choice, Lease, PickError};
 pub use breaker::{BreakerState, Reason};
 pub use capacity::Capacity;
 pub use endpoint::{Distance, Totals};
 pub use fleet::Locality;
+pub(crate) use sharing::{Standings, Step};
 pub use status::{EndpointStatus, Event, InstancePreview, Preview, Standing, TierShare};
 
 /// The load balancer and the circuit breakers of one service on one node.
@@ -57,6 +60,8 @@ pub struct Balancer {
     is_in_panic: bool,
     /// Whether the available instances can take all traffic.
     is_sufficient: bool,
+    /// `None` on a node without shards.
+    sharing: Option<Box<Sharing>>,
     fleet: Fleet,
     /// One for each selection of metadata that requests have asked for.
     pools: Vec<Pool>,
@@ -77,6 +82,7 @@ impl Balancer {
             in_progress: 0,
             is_in_panic: false,
             is_sufficient: false,
+            sharing: None,
             events: VecDeque::new(),
             prng: Prng::new(seed),
         }
@@ -140,9 +146,16 @@ impl Balancer {
     /// If too many attempts are in progress, or no instance matches.
     #[inline]
     pub fn pick(&mut self, choice: &Choice, now: Instant) -> Result<Lease, PickError> {
-        if self.is_full() {
+        if self.sharing.is_some() {
+            return self.pick_shared(choice, now);
+        } else if self.is_full() {
             return Err(PickError::Overloaded);
         }
+        self.begin(choice, now)
+    }
+
+    #[inline(always)]
+    fn begin(&mut self, choice: &Choice, now: Instant) -> Result<Lease, PickError> {
         let (index, admission) = if now < self.shortcut.until && choice.is_plain() {
             (self.shortcut.wheel.choose(&self.fleet, &mut self.prng, now), Admission::Available)
         } else {
@@ -157,6 +170,7 @@ impl Balancer {
     /// An error may follow a good answer, if the body breaks off or the trailers report a failure. The
     /// attempt then counts once, as failed. Other repeated calls are ignored.
     pub fn record(&mut self, lease: &mut Lease, answer: Answer, now: Instant) {
+        let before = self.breaker_of_copy(lease);
         let Some((endpoint, rules)) = self.fleet.find(lease) else { return };
         let state = endpoint.breaker.state();
         let transition = match lease.progress {
@@ -166,7 +180,10 @@ impl Balancer {
             Progress::Answered { .. } => return,
         };
         if let Some(reason) = transition {
-            self.handle_transition(lease.key, reason, now);
+            match before {
+                Some(before) => endpoint.breaker = before,
+                None => self.handle_transition(lease.key, reason, now),
+            }
         } else if state == BreakerState::Open && lease.is_last_resort() && !answer.is_error() {
             // Its trial may have become due.
             self.handle_change();
@@ -176,8 +193,20 @@ impl Balancer {
     /// Ends an attempt. One without an answer was cancelled: it is neither a success nor a failure.
     #[inline]
     pub fn release(&mut self, lease: Lease, now: Instant) {
-        let Some((endpoint, _)) = self.fleet.find(&lease) else { return };
-        let transition = endpoint.end(&lease, now);
+        if let Some(sharing) = &self.sharing {
+            sharing.end_attempt();
+        }
+        self.end(&lease, now);
+    }
+
+    #[inline]
+    fn end(&mut self, lease: &Lease, now: Instant) {
+        let before = self.breaker_of_copy(lease);
+        let Some((endpoint, _)) = self.fleet.find(lease) else { return };
+        let mut transition = endpoint.end(lease, now);
+        if let Some(before) = before.filter(|_| transition.take().is_some()) {
+            endpoint.breaker = before;
+        }
         self.in_progress = self.in_progress.saturating_sub(1);
         if endpoint.in_progress == 0 && !self.fleet.removed.is_empty() {
             self.fleet.forget_drained();
@@ -196,6 +225,11 @@ impl Balancer {
     pub fn in_progress_on_removed(&self, id: Option<&str>) -> u32 {
         let is_meant = |endpoint: &&Endpoint| id.is_none_or(|id| endpoint.id.as_str() == id);
         self.fleet.removed.iter().filter(is_meant).map(|endpoint| endpoint.in_progress).sum()
+    }
+
+    /// The IDs of the removed instances that have attempts in progress, with the number of those.
+    pub(crate) fn draining(&self) -> impl Iterator<Item = (&Name, u32)> {
+        self.fleet.removed.iter().map(|endpoint| (&endpoint.id, endpoint.in_progress))
     }
 
     /// Whether it has no instances and no attempts in progress, so that it can be dropped.
@@ -240,10 +274,8 @@ impl Balancer {
         for endpoint in all() {
             let waiting = endpoint.waiting.count();
             assert!(waiting <= endpoint.in_progress);
-            assert!(
-                waiting > 0 || endpoint.breaker.state() != BreakerState::HalfOpen,
-                "a trial is lost"
-            );
+            let is_on_trial = endpoint.breaker.state() == BreakerState::HalfOpen;
+            assert!(waiting > 0 || !is_on_trial || self.sharing.is_some(), "a trial is lost");
         }
         assert!(removed.iter().all(|endpoint| endpoint.in_progress > 0));
         assert!(endpoints.is_sorted_by_key(|endpoint| &endpoint.id));
@@ -271,7 +303,8 @@ impl Balancer {
 
     #[inline]
     fn is_full(&self) -> bool {
-        (1..=self.in_progress).contains(&self.fleet.settings.requests_max)
+        let attempts = self.sharing.as_ref().map_or(self.in_progress, |it| it.attempts());
+        (1..=attempts).contains(&self.fleet.settings.requests_max)
     }
 
     fn choose_from_pool(&mut self, choice: &Choice, now: Instant) -> Option<(u8, Admission)> {
@@ -300,8 +333,13 @@ impl Balancer {
         }
         let admission = self.admission(index, now);
         if admission == Admission::Trial {
-            self.fleet.endpoints[usize::from(index)].breaker.start_trial();
-            self.handle_transition(self.fleet[index].key, Reason::TrialStarted, now);
+            let Endpoint { key, ref mut breaker, .. } = self.fleet.endpoints[usize::from(index)];
+            let is_own = self.sharing.as_ref().is_none_or(|it| it.take_trial(key, breaker.epoch()));
+            breaker.start_trial();
+            self.handle_transition(key, Reason::TrialStarted, now);
+            if !is_own {
+                return self.choose_from_pool(choice, now);
+            }
         }
         Some((index, admission))
     }

@@ -91,6 +91,20 @@ impl Federation {
         true
     }
 
+    /// Replaces the regions with those of the first processor. A shard polls nobody.
+    pub(crate) fn follow(&mut self, regions: Vec<Remote>) {
+        self.regions = regions;
+    }
+
+    /// Counts an attempt that a shard has sent to this address.
+    pub(crate) fn count_attempt(&mut self, address: Address) {
+        let is_there =
+            |region: &&mut Remote| region.entrances.iter().any(|it| it.address == address);
+        if let Some(region) = self.regions.iter_mut().find(is_there) {
+            region.requests += 1;
+        }
+    }
+
     /// Who the node of another region at this address must be.
     pub(crate) fn callee_at(&self, address: Address) -> Option<proxy::Callee> {
         let is_there = |region: &&Remote| region.entrances.iter().any(|it| it.address == address);

@@ -44,7 +44,7 @@ pub(super) struct Entrance {
 }
 
 /// Another region, as this node sees it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Remote {
     /// Its name.
     pub name: Name,

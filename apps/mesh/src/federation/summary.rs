@@ -47,7 +47,7 @@ const PROTOCOLS: [(Protocol, &str); 3] =
     [(Protocol::Http, "http"), (Protocol::Http2, "http2"), (Protocol::Tcp, "tcp")];
 
 /// A service of another region.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Offer {
     pub name: Name,
     pub protocol: Protocol,
@@ -58,7 +58,7 @@ pub(super) struct Offer {
 }
 
 /// All services of another region.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Summary {
     /// The version of that region's registry, at the first page.
     pub version: u64,

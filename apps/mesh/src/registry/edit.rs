@@ -3,8 +3,8 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::limits::{MESH_ITEM_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX};
@@ -60,7 +60,7 @@ impl<'a> Edit<'a> {
         let effect = effect_of_put(self.entry(name).policy().map(|old| old == policy));
         if effect != Effect::Unchanged {
             let service = self.change_service(name);
-            service.policy = Rc::new(policy.clone());
+            service.policy = Arc::new(policy.clone());
             service.policy_json = policy.to_json().into();
         }
         effect
@@ -139,7 +139,7 @@ impl<'a> Edit<'a> {
         if effect != Effect::Unchanged {
             let (entry, version) = self.change(name);
             entry.route = Some(Route {
-                table: Rc::new(table.clone()),
+                table: Arc::new(table.clone()),
                 version,
                 json: table.to_json().into(),
             });
@@ -158,7 +158,7 @@ impl<'a> Edit<'a> {
     pub(super) fn put_region(&mut self, name: &Name, region: &Region) -> Effect {
         let effect = effect_of_put(self.entry(name).region().map(|old| old == region));
         if effect != Effect::Unchanged {
-            self.change(name).0.region = Some(Rc::new(region.clone()));
+            self.change(name).0.region = Some(Arc::new(region.clone()));
         }
         effect
     }

@@ -4,7 +4,7 @@
 //! Settings are kept with their compact JSON, so that saving them is a copy and their size is known.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::config::{Region, Registered, Release, RouteTable, TrafficPolicy};
@@ -18,12 +18,12 @@ pub struct LeaseId(pub(super) u32);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service {
     /// Its settings.
-    pub policy: Rc<TrafficPolicy>,
+    pub policy: Arc<TrafficPolicy>,
     /// Its instances, in the order of their IDs.
     pub instances: Vec<Registered>,
     /// The version of the registry in which the policy or an instance last changed.
     pub version: u64,
-    pub(super) policy_json: Rc<str>,
+    pub(super) policy_json: Arc<str>,
     /// The lease of each instance, at the same index. It ends with the last lease, so most are empty.
     pub(super) leases: Vec<Option<LeaseId>>,
 }
@@ -31,7 +31,7 @@ pub struct Service {
 impl Service {
     pub(super) fn new(version: u64) -> Service {
         Service {
-            policy: Rc::default(),
+            policy: Arc::default(),
             instances: Vec::new(),
             version,
             policy_json: "{}".into(),
@@ -88,16 +88,16 @@ impl Service {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Route {
     /// The table.
-    pub table: Rc<RouteTable>,
+    pub table: Arc<RouteTable>,
     /// The version of the registry in which it last changed.
     pub version: u64,
-    pub(super) json: Rc<str>,
+    pub(super) json: Arc<str>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct StoredRelease {
     pub(super) release: Release,
-    pub(super) canary_json: Rc<str>,
+    pub(super) canary_json: Arc<str>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -105,7 +105,7 @@ pub(super) struct Entry {
     pub(super) service: Option<Box<Service>>,
     pub(super) route: Option<Route>,
     pub(super) release: Option<Box<StoredRelease>>,
-    pub(super) region: Option<Rc<Region>>,
+    pub(super) region: Option<Arc<Region>>,
 }
 
 impl Entry {

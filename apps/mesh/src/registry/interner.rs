@@ -1,6 +1,6 @@
 //! Lets instances share their zones, regions and metadata, and services their policies.
 
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::entry::Entry;
@@ -13,11 +13,11 @@ const SLACK: usize = 32;
 /// A set of shared strings. It is not replicated.
 #[derive(Debug, Default)]
 pub(super) struct Interner {
-    sorted: Vec<Rc<str>>,
+    sorted: Vec<Arc<str>>,
     /// The number of strings after the last sweep.
     swept: usize,
     text_bytes: usize,
-    default_policy: Rc<TrafficPolicy>,
+    default_policy: Arc<TrafficPolicy>,
 }
 
 impl Interner {
@@ -39,13 +39,13 @@ impl Interner {
             }
         }
         if self.sorted.len() > self.swept + self.swept / 4 + SLACK {
-            self.sorted.retain(|text| Rc::strong_count(text) > 1);
+            self.sorted.retain(|text| Arc::strong_count(text) > 1);
             self.swept = self.sorted.len();
             self.text_bytes = self.sorted.iter().map(|text| text.len()).sum();
         }
     }
 
-    fn intern(&mut self, text: &mut Rc<str>) {
+    fn intern(&mut self, text: &mut Arc<str>) {
         match self.sorted.binary_search(text) {
             Ok(index) => *text = self.sorted[index].clone(),
             Err(index) => {
@@ -56,7 +56,7 @@ impl Interner {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.sorted.capacity() * size_of::<Rc<str>>()
+        self.sorted.capacity() * size_of::<Arc<str>>()
             + self.sorted.len() * SHARED_OVERHEAD_BYTES
             + self.text_bytes
     }

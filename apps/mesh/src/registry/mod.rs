@@ -29,3 +29,4 @@ pub use leases::{LeaseOutput, Leases, Renewal};
 pub use outcome::{Applied, Effect, Refusal, RefusalKind, decode_result, encode_result};
 pub use removals::{Drain, RemovalOutput, Removals, Stragglers, TooManyRemovals, Verdict};
 pub use state::Registry;
+pub(crate) use state::SharedEntry;

@@ -1,7 +1,7 @@
 //! The saved form of the registry: a header, then the entries in the order of their names.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer, ensure};
@@ -186,7 +186,7 @@ fn read_service(reader: &mut Reader<'_>, counters: Counters) -> Result<Box<Servi
         leases.push(lease.map(LeaseId));
     }
     Ok(Box::new(Service {
-        policy: Rc::new(policy),
+        policy: Arc::new(policy),
         instances,
         version,
         policy_json: json.into(),
@@ -197,11 +197,11 @@ fn read_service(reader: &mut Reader<'_>, counters: Counters) -> Result<Box<Servi
 fn read_route(reader: &mut Reader<'_>, counters: Counters) -> Result<Route, DecodeError> {
     let (version, json) = read_settings(reader, counters)?;
     let table = RouteTable::parse(json.as_bytes()).map_err(|_| DecodeError)?;
-    Ok(Route { table: Rc::new(table), version, json: json.into() })
+    Ok(Route { table: Arc::new(table), version, json: json.into() })
 }
 
-fn read_region(reader: &mut Reader<'_>) -> Result<Rc<Region>, DecodeError> {
-    Region::parse(read_text(reader)?.as_bytes()).map(Rc::new).map_err(|_| DecodeError)
+fn read_region(reader: &mut Reader<'_>) -> Result<Arc<Region>, DecodeError> {
+    Region::parse(read_text(reader)?.as_bytes()).map(Arc::new).map_err(|_| DecodeError)
 }
 
 fn read_release(

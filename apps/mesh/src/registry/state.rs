@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 
 use super::edit::Edit;
 use super::entry::{Entry, StoredRelease};
@@ -21,6 +21,9 @@ pub(super) struct Counters {
     /// The number of leases that have been handed out.
     pub(super) leases: u32,
 }
+
+/// An entry on its way to a shard.
+pub(crate) struct SharedEntry(Entry);
 
 /// All services, instances, route tables and canary releases. Every node has a copy.
 #[derive(Debug, Default)]
@@ -137,6 +140,28 @@ impl Registry {
         self.changed.insert(name.clone());
     }
 
+    /// All that is known about a name, for the registry of a shard.
+    pub(crate) fn share(&self, name: &Name) -> SharedEntry {
+        SharedEntry(self.entry(name.as_str()).clone())
+    }
+
+    /// Replaces what the registry of a shard knows about a name. Its own version only counts such calls.
+    pub(crate) fn follow(&mut self, name: &Name, SharedEntry(entry): SharedEntry) {
+        if *self.entry(name.as_str()) == entry {
+            return;
+        }
+        self.counters.version += 1;
+        match entry.is_empty() {
+            true => self.entries.remove(name),
+            false => self.entries.insert(name.clone(), entry),
+        };
+    }
+
+    /// Replaces the token of the registry of a shard.
+    pub(crate) fn follow_token(&mut self, token: Option<Token>) {
+        self.token = token;
+    }
+
     /// Executes an encoded [`Command`]. The bytes can be anything.
     ///
     /// # Errors
@@ -242,7 +267,7 @@ impl Registry {
         let settings_bytes = |(_, entry): (_, &Entry)| {
             let service = entry.service.as_ref().map(|service| {
                 let policy_bytes =
-                    size_of_val(&*service.policy) / Rc::strong_count(&service.policy);
+                    size_of_val(&*service.policy) / Arc::strong_count(&service.policy);
                 (size_of::<Service>() + policy_bytes, &service.policy_json)
             });
             let release = entry

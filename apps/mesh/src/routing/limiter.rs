@@ -1,18 +1,12 @@
-//! Rate limits: the generic cell rate algorithm (GCRA), in its form as a continuously refilled bucket.
-//!
-//! That form stays exact when the rate changes, as a node's share of a cluster's limit does: a smaller share
-//! cuts the credit, and a larger one adds none at once. So no change of shares creates requests.
+//! Rate limits: a bucket, whose share of a cluster's limit follows the demand on all nodes.
 
-use base::{Duration, Instant, NodeId};
+use alloc::sync::Arc;
 
+use base::{Instant, NodeId};
+
+use super::bucket::Bucket;
 use super::demand::{Demand, WHOLE_SHARE};
 use crate::config::{RateLimit, Scope};
-
-/// The credit that a request takes. A nanosecond at one request per second adds 1.
-const REQUEST: u64 = 1_000_000_000;
-
-/// The longest wait that clients are told. A small share does not last.
-const RETRY_AFTER_MAX_SECONDS: u64 = 60;
 
 /// The state of a rate limit on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,121 +23,110 @@ pub struct LimiterStatus {
     pub retry_after_seconds: Option<u32>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Limiter {
     limit: RateLimit,
-    share: u64,
-    credit: u64,
-    refilled: Instant,
-    demand: Demand,
+    pub(super) bucket: Arc<Bucket>,
+    /// `None` in a shard, which leaves the share to the first processor.
+    demand: Option<Demand>,
 }
 
 impl Limiter {
     pub(super) fn new(limit: &RateLimit, now: Instant) -> Limiter {
-        let limit = limit.clone();
-        let demand = Demand::default();
-        let mut limiter = Limiter { limit, share: WHOLE_SHARE, credit: 0, refilled: now, demand };
-        limiter.credit = limiter.capacity();
-        limiter
+        let bucket = Arc::new(Bucket::full(limit, now));
+        Limiter { limit: limit.clone(), bucket, demand: Some(Demand::default()) }
+    }
+
+    /// From now on it takes its credit from the bucket of the first processor.
+    pub(super) fn follow(&mut self, bucket: Arc<Bucket>) {
+        self.bucket = bucket;
+        self.demand = None;
     }
 
     /// Changes the limit, and keeps the credit.
     pub(super) fn update(&mut self, limit: &RateLimit, now: Instant) {
-        self.refill(now);
-        self.limit = limit.clone();
+        let before = core::mem::replace(&mut self.limit, limit.clone());
+        let Some(demand) = &mut self.demand else { return };
+        self.bucket.refill(&before, now);
         if limit.scope == Scope::Node {
-            self.demand = Demand::default();
+            *demand = Demand::default();
         }
         self.reshare(now);
     }
 
     /// Lets a request pass, or returns the seconds to wait.
     pub(super) fn admit(&mut self, now: Instant) -> Result<(), u32> {
-        if self.limit.scope == Scope::Cluster {
-            if !self.demand.is_active() {
-                self.reshare(now);
-                self.demand.activate(now);
-                self.reshare(now);
-            }
-            self.demand.count_request();
+        self.count_arrival(now);
+        self.bucket.take(&self.limit, now)
+    }
+
+    /// Whether its share depends on the arrivals.
+    pub(super) fn is_for_cluster(&self) -> bool {
+        self.limit.scope == Scope::Cluster
+    }
+
+    /// Counts a request towards the demand of this node.
+    pub(super) fn count_arrival(&mut self, now: Instant) {
+        let is_counted = self.is_for_cluster();
+        let Some(demand) = self.demand.as_mut().filter(|_| is_counted) else { return };
+        demand.count_request();
+        if !demand.is_active() {
+            demand.activate(now);
+            self.reshare(now);
         }
-        self.refill(now);
-        self.credit = self.credit.checked_sub(REQUEST).ok_or_else(|| self.retry_after())?;
-        Ok(())
     }
 
     /// Whether other nodes must be told about its demand.
     pub(super) fn is_reporting(&self) -> bool {
-        self.demand.is_active()
+        self.demand.as_ref().is_some_and(Demand::is_active)
     }
 
     /// Measures the demand for a report, if there is to be one.
     pub(super) fn report(&mut self, now: Instant) -> Option<u64> {
-        let demand = self.is_reporting().then(|| self.demand.measure(now))?;
+        let demand = self.demand.as_mut().filter(|it| it.is_active())?.measure(now);
         self.reshare(now);
         Some(demand)
     }
 
-    pub(super) fn handle_report(&mut self, from: NodeId, demand: u64, now: Instant) {
-        if self.limit.scope == Scope::Cluster {
-            self.reshare(now);
-            self.demand.handle_report(from, demand, now);
+    pub(super) fn handle_report(&mut self, from: NodeId, reported: u64, now: Instant) {
+        if self.is_for_cluster()
+            && let Some(demand) = &mut self.demand
+        {
+            demand.handle_report(from, reported, now);
             self.reshare(now);
         }
     }
 
     pub(super) fn status(&self, now: Instant) -> LimiterStatus {
-        let mut copy = self.clone();
+        let bucket = Arc::new(Bucket::clone(&self.bucket));
+        let mut copy = Limiter { limit: self.limit.clone(), bucket, demand: self.demand.clone() };
         copy.reshare(now);
         LimiterStatus {
             scope: copy.limit.scope,
             per_second: copy.limit.per_second,
-            share_millionths: (copy.share * 1_000_000 / WHOLE_SHARE) as u32,
-            available: (copy.credit / REQUEST) as u32,
+            share_millionths: (copy.bucket.share() * 1_000_000 / WHOLE_SHARE) as u32,
+            available: copy.bucket.available(),
             retry_after_seconds: copy.admit(now).err(),
         }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Limiter>() + self.demand.heap_bytes()
+        size_of::<(Limiter, Bucket)>() + self.demand.as_ref().map_or(0, Demand::heap_bytes)
     }
 
     pub(super) fn check_invariants(&self) {
-        assert!(self.share <= WHOLE_SHARE && self.credit <= self.capacity());
-        self.demand.check_invariants();
+        // A shard may refill the bucket by the previous limit.
+        if Arc::strong_count(&self.bucket) == 1 {
+            self.bucket.check_invariants(&self.limit);
+        }
+        self.demand.iter().for_each(Demand::check_invariants);
     }
 
-    /// Follows the known demand. An idle limiter has no timer, so this may be long after the other nodes fell
-    /// silent; the old share counts only until then.
+    /// Follows the known demand.
     fn reshare(&mut self, now: Instant) {
-        self.refill(self.demand.known_until().min(now));
-        self.demand.forget_silent(now);
-        self.share = self.demand.share(self.limit.per_second);
-        self.refill(now);
-    }
-
-    fn refill(&mut self, now: Instant) {
-        let earned = self.part(now.since(self.refilled).as_nanos(), self.limit.per_second);
-        self.credit = self.credit.saturating_add(earned).min(self.capacity());
-        self.refilled = self.refilled.max(now);
-    }
-
-    /// Room for less than two requests would lose the credit that accrues between two arrivals, which a
-    /// burst of 1 asks for, but a small share does not.
-    fn capacity(&self) -> u64 {
-        let burst = self.limit.burst.unwrap_or(self.limit.per_second);
-        self.part(REQUEST, burst).max(REQUEST * u64::from(burst.clamp(1, 2)))
-    }
-
-    /// This node's share of `amount * factor`.
-    fn part(&self, amount: u64, factor: u32) -> u64 {
-        let scaled = u128::from(amount) * u128::from(u64::from(factor) * self.share);
-        u64::try_from(scaled / u128::from(WHOLE_SHARE)).unwrap_or(u64::MAX)
-    }
-
-    fn retry_after(&self) -> u32 {
-        let per_second = self.part(Duration::from_secs(1).as_nanos(), self.limit.per_second);
-        let missing = REQUEST.saturating_sub(self.credit);
-        missing.div_ceil(per_second.max(1)).clamp(1, RETRY_AFTER_MAX_SECONDS) as u32
+        let Some(demand) = &mut self.demand else { return };
+        demand.forget_silent(now);
+        let share = demand.share(self.limit.per_second);
+        self.bucket.set_share(&self.limit, share, demand.known_until(), now);
     }
 }

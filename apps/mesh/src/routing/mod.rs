@@ -2,6 +2,7 @@
 //!
 //! A [`Router`] holds the state of one host name on one node. It decides, and the proxy acts.
 
+mod bucket;
 mod budget;
 mod changes;
 mod demand;
@@ -13,6 +14,7 @@ mod path;
 mod routed;
 mod router;
 mod rules;
+mod sharing;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,9 @@ pub use key::{hash_key, host_name};
 pub use limiter::LimiterStatus;
 pub use matching::{Loss, Precedence};
 pub use path::BadPath;
+pub(crate) use routed::MatchedRule;
 pub use routed::{Decision, Routed};
 pub use router::Router;
 pub use rules::{RuleCounters, RuleId, RuleLabel};
+pub(crate) use sharing::{Quota, Repeats};
 pub use split::{DRAWS, Selection};

@@ -49,6 +49,19 @@ pub struct Routed {
     pub(super) resends: u8,
 }
 
+/// The rule of a request, which stays valid when the table changes.
+pub(crate) struct MatchedRule {
+    pub(super) rules: Rules,
+    pub(super) index: usize,
+}
+
+impl MatchedRule {
+    /// Its label, and its most specific condition that a path meets.
+    pub(crate) fn describe(&self, path: &str) -> (RuleLabel, Option<String>) {
+        self.rules.describe(self.index, path)
+    }
+}
+
 /// What may be done with a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Traffic {
@@ -76,8 +89,8 @@ impl Routed {
         self.rules.label(self.index)
     }
 
-    pub(crate) fn describe(&self, path: &str) -> (RuleLabel, Option<String>) {
-        self.rules.describe(self.index, path)
+    pub(crate) fn matched(&self) -> MatchedRule {
+        MatchedRule { rules: self.rules.clone(), index: self.index }
     }
 
     /// The timeouts that its rule sets.

@@ -2,8 +2,8 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -11,9 +11,10 @@ use base::codec::{DecodeError, ensure};
 use base::{Instant, NodeId, Prng};
 use proxy::{AttemptKind, Failure, Fields, LocalResponse, Outcome, RequestHead};
 
+use super::budget::RetryBudget;
 use super::demand::{self, REPORT_INTERVAL};
 use super::limiter::Limiter;
-use super::routed::{Traffic, draw_mirrors};
+use super::routed::{MatchedRule, Traffic, draw_mirrors};
 use super::rules::{RuleState, Rules};
 use super::split::{self, Diversion, Purpose, User};
 use super::{DRAWS, Decision, Routed, RuleCounters, RuleId, RuleLabel, changes};
@@ -33,7 +34,7 @@ pub struct Router {
     /// One for each rule. Without a table there is none until the first request.
     pub(super) states: Vec<RuleState>,
     pub(super) diversion: Option<Box<Diversion>>,
-    report_at: Option<Instant>,
+    pub(super) report_at: Option<Instant>,
 }
 
 impl Router {
@@ -52,7 +53,7 @@ impl Router {
     pub fn update(
         &mut self,
         node: NodeId,
-        table: Option<&Rc<RouteTable>>,
+        table: Option<&Arc<RouteTable>>,
         release: Option<&Release>,
         now: Instant,
     ) {
@@ -127,11 +128,14 @@ impl Router {
     /// limited by `retries.max` and by the budget; a request that no instance has seen is sent again up to
     /// five times, outside of both.
     pub fn admit_attempt(&mut self, routed: &mut Routed, kind: AttemptKind, now: Instant) -> bool {
+        if kind == AttemptKind::First {
+            return true;
+        }
         // Only requests in flight have a rule that is gone, so they need no budget.
-        let mut orphan = RuleState::new(routed.rule);
-        let state = self.state(routed.rule).unwrap_or(&mut orphan);
+        let mut orphan = None;
+        let state =
+            self.state(routed.rule).unwrap_or_else(|| orphan.insert(RuleState::new(routed.rule)));
         match kind {
-            AttemptKind::First => return true,
             AttemptKind::Unsent if routed.resends < RESENDS_MAX => routed.resends += 1,
             AttemptKind::Retry | AttemptKind::Hedge if routed.may_repeat() => {
                 if !state.budget.withdraw(kind, routed.config().retries.budget_percent, now) {
@@ -162,8 +166,9 @@ impl Router {
         states.map(|(index, state)| (self.rules.label(index), &state.counters))
     }
 
-    pub(crate) fn describe(&self, rule: RuleId, path: &str) -> Option<(RuleLabel, Option<String>)> {
-        Some(self.rules.describe(self.states.iter().position(|state| state.id == rule)?, path))
+    pub(crate) fn matched(&self, rule: RuleId) -> Option<MatchedRule> {
+        let index = self.states.iter().position(|state| state.id == rule)?;
+        Some(MatchedRule { rules: self.rules.clone(), index })
     }
 
     /// Whether this node uses the table's trial rules.
@@ -212,7 +217,7 @@ impl Router {
     /// An estimate of its memory, without the table, which it shares with the registry.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Router>()
-            + self.states.capacity() * size_of::<RuleState>()
+            + self.states.capacity() * size_of::<(RuleState, RetryBudget)>()
             + self.diversion.as_deref().map_or(0, size_of_val)
             + self.limiters().map(Limiter::memory_bytes).sum::<usize>()
     }
@@ -232,7 +237,7 @@ impl Router {
         self.limiters().for_each(Limiter::check_invariants);
     }
 
-    fn state(&mut self, rule: RuleId) -> Option<&mut RuleState> {
+    pub(super) fn state(&mut self, rule: RuleId) -> Option<&mut RuleState> {
         self.states.iter_mut().find(|state| state.id == rule)
     }
 
@@ -244,11 +249,17 @@ impl Router {
         self.limiters().any(Limiter::is_reporting)
     }
 
+    /// Without a table, the one rule gets its state when that is first needed.
+    #[inline]
+    pub(super) fn create_default_state(&mut self) {
+        if self.states.is_empty() && !self.rules.has_table() {
+            self.states = alloc::vec![RuleState::new(RuleId::of(&self.rules.all()[0]))];
+        }
+    }
+
     /// The first step for a request that has matched a rule. Returns the response if it is over the limit.
     fn limit_rate(&mut self, index: usize, now: Instant) -> Option<Decision> {
-        if self.states.is_empty() {
-            self.states = alloc::vec![RuleState::new(RuleId::of(&self.rules.all()[index]))];
-        }
+        self.create_default_state();
         let state = &mut self.states[index];
         let limiter = state.limiter.as_mut()?;
         let admission = limiter.admit(now);

@@ -1,8 +1,8 @@
 //! The rules that a node uses, and what it keeps for each.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use core::fmt;
 
 use base::{Instant, NodeId};
@@ -92,13 +92,13 @@ impl RuleCounters {
 /// The rules in force on a node. A clone shares them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rules {
-    table: Option<Rc<RouteTable>>,
+    table: Option<Arc<RouteTable>>,
     pub(super) is_trial: bool,
     reads_paths: bool,
 }
 
 impl Rules {
-    pub(super) fn new(node: NodeId, table: Option<&Rc<RouteTable>>) -> Rules {
+    pub(super) fn new(node: NodeId, table: Option<&Arc<RouteTable>>) -> Rules {
         let trial = table.and_then(|table| table.trial.as_ref());
         let is_trial = trial.is_some_and(|trial| trial.nodes.contains(&node.get()));
         let rules = Rules { table: table.cloned(), is_trial, reads_paths: false };
@@ -155,7 +155,7 @@ impl Rules {
 pub(super) struct RuleState {
     pub(super) id: RuleId,
     pub(super) counters: RuleCounters,
-    pub(super) budget: RetryBudget,
+    pub(super) budget: Arc<RetryBudget>,
     pub(super) limiter: Option<Box<Limiter>>,
 }
 

@@ -19,6 +19,7 @@ use proxy::{
 
 use super::hosts::Slot;
 use super::probes::Probe;
+use super::shards::Note;
 use super::{Host, MESH_PORT, ServiceMesh};
 use crate::balancer::{Balancer, Lease};
 use crate::config::{Address, InstanceKey, Name, Protocol, Timeouts, TrafficPolicy};
@@ -26,6 +27,7 @@ use crate::detector::ProbeResult;
 use crate::federation::Marker;
 use crate::federation::summary::Poll;
 use crate::routing::{self, Decision, Routed, RuleId, Selection};
+pub use describing::Decisions;
 use plans::Deadline;
 pub(super) use plans::Limits;
 
@@ -138,10 +140,10 @@ impl ServiceMesh {
         client: &Client,
         now: Instant,
     ) -> (Request, Routing<Request>) {
-        let Host { name, router, users, .. } = &mut self.hosts[host];
-        *users += 1;
-        if router.poll_timeout().is_some() && !self.reporting.contains(name) {
-            self.reporting.push(name.clone());
+        self.hosts[host].users += 1;
+        self.watch_demand(host);
+        if self.journal.is_some() {
+            self.note_arrival(host, &decision);
         }
         let routed = match decision {
             Decision::Forward(routed) => routed,
@@ -168,6 +170,23 @@ impl ServiceMesh {
         }
         let plan = routed.plan(plan);
         (Request(Purpose::Forwarded(host, routed, delivery)), Routing::Forward { plan, mirrors })
+    }
+
+    #[inline(never)]
+    fn note_arrival(&mut self, host: Slot, decision: &Decision) {
+        if let Decision::Forward(Routed { rule, .. }) | Decision::Respond { rule: Some(rule), .. } =
+            decision
+            && self.hosts[host].router.measures_demand(*rule)
+        {
+            self.note(Some(host), || Note::Arrived(*rule));
+        }
+    }
+
+    /// Counts a request of a rule that is over.
+    #[inline]
+    fn finish(&mut self, host: Slot, rule: RuleId, outcome: Outcome) {
+        self.hosts[host].router.finish(rule, outcome);
+        self.note(Some(host), || Note::Finished(rule, outcome));
     }
 
     fn begin_delivery(
@@ -246,7 +265,7 @@ impl ServiceMesh {
         outcome: Outcome,
         now: Instant,
     ) {
-        self.hosts[host].router.finish(routed.rule, outcome);
+        self.finish(host, routed.rule, outcome);
         if let Some(assignment) = routed.canary {
             let is_error = match outcome.failure {
                 None
@@ -257,6 +276,7 @@ impl ServiceMesh {
             };
             let latency = delivery.answered.unwrap_or(now).since(delivery.started);
             self.canaries.record(routed.host(), assignment, is_error, latency);
+            self.note(Some(host), || Note::Judged(assignment, is_error, latency));
         }
         self.end_delivery(delivery, outcome);
         self.hosts.release(host);
@@ -264,11 +284,8 @@ impl ServiceMesh {
 
     fn end_delivery(&mut self, delivery: &Delivery, outcome: Outcome) {
         let Some(slot) = delivery.service else { return };
-        let service = &mut self.hosts[slot];
-        service.requests += 1;
-        if let Some(failure) = outcome.failure {
-            service.failures[failure as usize] += 1;
-        }
+        self.hosts[slot].count_delivery(outcome.failure);
+        self.note(Some(slot), || Note::Delivered(outcome.failure));
         self.hosts.release(slot);
     }
 }
@@ -364,7 +381,7 @@ impl Director for ServiceMesh {
         let is_first = kind == AttemptKind::First;
         match &mut request.0 {
             Purpose::Forwarded(host, routed, delivery) => {
-                if !self.hosts[*host].router.admit_attempt(routed, kind, now) {
+                if !is_first && !self.admit_repeat(*host, routed, kind, now) {
                     return Err(Failure::Overloaded);
                 }
                 let has_regions = !self.federation.is_empty() || delivery.has_spilled;
@@ -463,7 +480,7 @@ impl Director for ServiceMesh {
             Purpose::Answered(host, rule) => {
                 if let Some(host) = host {
                     if let Some(rule) = rule {
-                        self.hosts[host].router.finish(rule, outcome);
+                        self.finish(host, rule, outcome);
                     }
                     self.hosts.release(host);
                 }
@@ -478,6 +495,7 @@ impl Director for ServiceMesh {
             Purpose::Spilled(_, delivery) => self.end_delivery(&delivery, outcome),
             Purpose::Poll(poll) => {
                 self.federation.handle_poll(poll, now);
+                self.outdate_regions();
                 return self.forget_remote_hosts();
             }
             Purpose::Summary => return,

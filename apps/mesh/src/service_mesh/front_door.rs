@@ -58,6 +58,7 @@ impl ServiceMesh {
     /// Opens the front door, or closes it. Visitors that are still connected get nothing from a closed one.
     pub fn set_front_door(&mut self, door: Option<FrontDoor>) {
         self.front_door = door.map(Into::into);
+        self.outdate_shards();
     }
 
     /// The front door, if it is open.

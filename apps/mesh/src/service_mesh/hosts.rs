@@ -23,6 +23,13 @@ impl Slot {
     }
 }
 
+/// Identifies a host, also after its slot has been reused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct HostId {
+    slot: Slot,
+    serial: u32,
+}
+
 /// A name that has a service, a route table or a release, or that another region serves.
 // What a lookup and a choice need comes first, to share cache lines.
 #[repr(C)]
@@ -58,10 +65,16 @@ pub struct Host {
     pub(super) is_remote: bool,
     /// The requests in progress that refer to it.
     pub(super) users: u32,
+    /// Whether it lags behind the registry until DNS answers.
+    pub(super) awaits_names: bool,
+    /// How many hosts were created before it.
+    serial: u32,
+    /// In a shard, the host of the first processor.
+    pub(super) original: Option<HostId>,
 }
 
 impl Host {
-    fn new(name: &Name, seed: u64) -> Host {
+    fn new(name: &Name, serial: u32, seed: u64) -> Host {
         Host {
             outline: Outline::of(name.as_str()),
             name: name.clone(),
@@ -81,6 +94,18 @@ impl Host {
             is_registered: true,
             is_remote: false,
             users: 0,
+            awaits_names: false,
+            serial,
+            original: None,
+        }
+    }
+
+    /// Counts a request for its service that has ended.
+    #[inline]
+    pub(super) fn count_delivery(&mut self, failure: Option<Failure>) {
+        self.requests += 1;
+        if let Some(failure) = failure {
+            self.failures[failure as usize] += 1;
         }
     }
 
@@ -94,6 +119,7 @@ impl Host {
 pub(super) struct Hosts {
     slots: Vec<Option<Box<Host>>>,
     index: NameIndex,
+    created: u32,
 }
 
 impl Hosts {
@@ -130,6 +156,15 @@ impl Hosts {
         self.slots.get(usize::from(tenant.0.checked_sub(1)?))?.as_deref()
     }
 
+    pub(super) fn id_of(&self, slot: Slot) -> HostId {
+        HostId { slot, serial: self[slot].serial }
+    }
+
+    /// The slot of a host, unless it is gone.
+    pub(super) fn slot_of(&self, HostId { slot, serial }: HostId) -> Option<Slot> {
+        self.slots.get(slot.0 as usize)?.as_ref().filter(|it| it.serial == serial).map(|_| slot)
+    }
+
     /// Finds a host, and keeps it until [`Hosts::release`].
     pub(super) fn acquire(&mut self, name: &str) -> Option<Slot> {
         let slot = self.find(name)?;
@@ -150,7 +185,8 @@ impl Hosts {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[free] = Some(Box::new(Host::new(name, seed)));
+        self.slots[free] = Some(Box::new(Host::new(name, self.created, seed)));
+        self.created = self.created.wrapping_add(1);
         let slot = Slot(free as u32);
         self.index.insert(self[slot].outline.hash(name.as_str()), slot.0);
         slot

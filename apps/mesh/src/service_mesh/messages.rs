@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use base::codec::DecodeError;
 use base::{Instant, NodeId};
 
-use super::{Event, Host, Output, ServiceMesh};
+use super::hosts::Slot;
+use super::{Event, Host, Output, ServiceMesh, shards};
 use crate::config::{HealthStatus, InstanceKey, Name};
 use crate::registry::{Command, LeaseOutput, RemovalOutput};
 use crate::{canary, detector, routing};
@@ -47,6 +48,15 @@ impl ServiceMesh {
             _ => return Err(DecodeError),
         }
         Ok(())
+    }
+
+    /// Makes sure that the demand for a host's rate limits is reported, if it has any.
+    #[inline]
+    pub(super) fn watch_demand(&mut self, slot: Slot) {
+        let Host { name, router, .. } = &self.hosts[slot];
+        if router.poll_timeout().is_some() && !self.reporting.contains(name) {
+            self.reporting.push(name.clone());
+        }
     }
 
     pub(super) fn report_demand(&mut self, now: Instant) {
@@ -101,14 +111,16 @@ impl ServiceMesh {
 
     fn collect_removals(&mut self, now: Instant) {
         if self.removals.has_questions() {
-            let hosts = &self.hosts;
-            self.removals.handle_progress(now, self.synchronizer.version, &|service, id| {
+            let (version, hosts, followers) = (self.oldest_version(), &self.hosts, &self.followers);
+            self.removals.handle_progress(now, version, &|service, id| {
                 let count =
                     |host: &Host| host.balancer.in_progress_on_removed(id.map(Name::as_str));
-                match service {
+                let known = match service {
                     Some(name) => hosts.find(name.as_str()).map_or(0, |slot| count(&hosts[slot])),
                     None => hosts.iter().map(count).sum(),
-                }
+                };
+                // That includes the attempts of shards, unless their instance was gone when they were reported.
+                known.max(shards::draining(followers, service, id))
             });
         }
         while let Some(output) = self.removals.poll_output() {
@@ -122,6 +134,7 @@ impl ServiceMesh {
     fn set_health(&mut self, service: Name, key: InstanceKey, status: HealthStatus, now: Instant) {
         let Some(slot) = self.hosts.find(service.as_str()) else { return };
         self.hosts[slot].balancer.set_health(key, status, now);
+        self.outdate_name(&service);
         let reason = self.detector.status(key).and_then(|health| health.reason);
         let event = self.id_of(slot, key, now).map(|id| Event::Health(id, status, reason));
         self.outputs.extend(event.map(|event| Output::Event(service, event)));

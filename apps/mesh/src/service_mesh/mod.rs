@@ -18,6 +18,7 @@ mod name_index;
 mod output;
 mod probes;
 mod resolutions;
+mod shards;
 mod synchronizing;
 #[cfg(test)]
 mod tests;
@@ -38,7 +39,7 @@ use crate::federation::Federation;
 use crate::registry::{
     Applied, Drain, LeaseId, Leases, Refusal, Registry, Removals, TooManyRemovals,
 };
-pub use directing::{Attempt, Request};
+pub use directing::{Attempt, Decisions, Request};
 pub use explain::Explained;
 pub use front_door::FrontDoor;
 pub use hosts::Host;
@@ -47,6 +48,8 @@ pub use identity::{REPLICA_CHECK_NETWORK, REPLICA_NETWORK, callee_for, callee_of
 pub use output::{Event, Output};
 pub use resolutions::Resolution;
 use resolutions::Resolutions;
+use shards::{Follower, Journal};
+pub use shards::{Report, Update};
 use synchronizing::Synchronizer;
 
 /// The TCP port on which every node accepts requests for all services.
@@ -87,6 +90,10 @@ pub struct ServiceMesh {
     prng: Prng,
     counters: Counters,
     outputs: VecDeque<Output>,
+    /// The copies of this mesh in the node's shards.
+    followers: Vec<Follower>,
+    /// Set if this is such a copy.
+    journal: Option<Journal>,
 }
 
 impl ServiceMesh {
@@ -119,6 +126,8 @@ impl ServiceMesh {
             prng,
             counters: Counters::default(),
             outputs: VecDeque::new(),
+            followers: Vec::new(),
+            journal: None,
         }
     }
 
@@ -143,6 +152,7 @@ impl ServiceMesh {
     /// Sets whether the registry may lack committed services. Then unknown names get 503 instead of 404.
     pub fn set_stale(&mut self, is_stale: bool) {
         self.is_stale = is_stale;
+        self.outdate_shards();
     }
 
     /// See [`ServiceMesh::set_stale`].
@@ -336,7 +346,9 @@ impl ServiceMesh {
     /// # Panics
     /// If an invariant is violated, which is a bug.
     pub fn check_invariants(&self) {
-        self.registry.check_invariants();
+        if self.journal.is_none() {
+            self.registry.check_invariants();
+        }
         self.detector.check_invariants();
         self.leases.check_invariants();
         self.removals.check_invariants();

@@ -1,8 +1,8 @@
 //! What the mesh asks of its node, and what it tells operators.
 
 use alloc::boxed::Box;
-use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -30,7 +30,7 @@ pub enum Output {
     /// Resolve the [current names](super::ServiceMesh::dns_names), and pass on what is known about them.
     NamesChanged,
     /// An address of this name has failed, and may be out of date.
-    ResolveAgain(Rc<NamedAddress>),
+    ResolveAgain(Arc<NamedAddress>),
     /// The data plane has caught up with the registry, after a change.
     Synchronized,
     /// The renewal with this token has ended.

@@ -4,13 +4,14 @@
 //! avoided, and counts against the instance only if no other is left.
 
 use alloc::borrow::Cow;
-use alloc::rc::Rc;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{Ipv4Addr, SocketAddrV4};
 
 use base::{Duration, Instant};
 use xxhash_rust::xxh64::xxh64;
 
+use super::shards::Note;
 use super::{Output, ServiceMesh};
 use crate::config::{Address, InstanceKey, Location, Name, NamedAddress, Registered};
 
@@ -27,9 +28,10 @@ struct Candidate {
 }
 
 /// What this node knows about the DNS name of an instance.
+#[derive(Clone)]
 pub struct Resolution {
     /// The name and the port.
-    pub named: Rc<NamedAddress>,
+    pub named: Arc<NamedAddress>,
     /// An address in the last answer that an instance must not have, and why.
     pub rejected: Option<(Ipv4Addr, &'static str)>,
     key: InstanceKey,
@@ -74,10 +76,12 @@ impl Resolution {
         chosen.map(|it| it.address)
     }
 
-    fn mark(&mut self, address: Address, trial_at: Option<Instant>) {
-        if let Some(candidate) = self.candidates.iter_mut().find(|it| it.address == address) {
-            candidate.trial_at = trial_at;
-        }
+    /// Returns whether the address has begun to fail, or ceased to.
+    fn mark(&mut self, address: Address, trial_at: Option<Instant>) -> bool {
+        let candidate = self.candidates.iter_mut().find(|it| it.address == address);
+        candidate.is_some_and(|it| {
+            core::mem::replace(&mut it.trial_at, trial_at).is_some() != trial_at.is_some()
+        })
     }
 
     /// Returns whether the balancer has to be updated, which knows the first address.
@@ -163,6 +167,22 @@ impl Resolutions {
         (resolved, is_awaited)
     }
 
+    /// Those of a service, for a shard, which waits for no answers.
+    pub(super) fn share(&self, service: &Name) -> Vec<Resolution> {
+        let own = self.all.iter().filter(|it| it.service == *service);
+        own.map(|it| Resolution { is_awaited: false, ..it.clone() }).collect()
+    }
+
+    /// Replaces those of a service in a shard.
+    pub(super) fn follow(&mut self, service: &Name, resolutions: Vec<Resolution>) {
+        self.all.retain(|it| it.service != *service);
+        for resolution in resolutions {
+            if let Err(position) = self.position(resolution.key) {
+                self.all.insert(position, resolution);
+            }
+        }
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let beside = |it: &Resolution| size_of_val(&*it.candidates) + it.named.name.len();
         self.all.capacity() * size_of::<Resolution>() + self.all.iter().map(beside).sum::<usize>()
@@ -182,11 +202,15 @@ impl ServiceMesh {
 
     /// Takes the sorted addresses of the names for which there is an answer. Requests in progress go on.
     pub fn set_addresses<'a>(&mut self, answer_for: &dyn Fn(&str) -> Option<&'a [Ipv4Addr]>) {
-        for resolution in &mut self.resolutions.all {
-            if answer_for(&resolution.named.name).is_some_and(|answer| resolution.set(answer)) {
-                self.registry.mark_changed(&resolution.service);
+        for index in 0..self.resolutions.all.len() {
+            let resolution = &mut self.resolutions.all[index];
+            let Some(answer) = answer_for(&resolution.named.name) else { continue };
+            let service = resolution.service.clone();
+            if resolution.set(answer) {
+                self.registry.mark_changed(&service);
                 self.synchronizer.is_behind = true;
             }
+            self.outdate_name(&service);
         }
     }
 
@@ -203,8 +227,12 @@ impl ServiceMesh {
 
     /// An instance has answered at this address.
     pub(super) fn note_working(&mut self, key: InstanceKey, address: Address) {
-        if let Some(resolution) = self.resolutions.get_mut(key) {
-            resolution.mark(address, None);
+        if let Some(resolution) = self.resolutions.get_mut(key)
+            && resolution.mark(address, None)
+        {
+            let service = resolution.service.clone();
+            self.outdate_name(&service);
+            self.note(None, || Note::Worked(key, address));
         }
     }
 
@@ -213,6 +241,10 @@ impl ServiceMesh {
         let Some(resolution) = self.resolutions.get_mut(key) else { return false };
         resolution.mark(address, Some(now + TRIAL_INTERVAL));
         self.outputs.push_back(Output::ResolveAgain(resolution.named.clone()));
-        resolution.candidates.iter().any(|it| it.trial_at.is_none())
+        let has_other = resolution.candidates.iter().any(|it| it.trial_at.is_none());
+        let service = resolution.service.clone();
+        self.outdate_name(&service);
+        self.note(None, || Note::Failed(key, address));
+        has_other
     }
 }

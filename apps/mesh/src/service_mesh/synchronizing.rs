@@ -49,6 +49,7 @@ impl ServiceMesh {
                     return;
                 }
                 self.synchronizer.version = self.registry.version();
+                self.outdate_shards();
                 return self.outputs.push_back(Output::Synchronized);
             };
             self.update(&name, now);
@@ -56,7 +57,8 @@ impl ServiceMesh {
         self.synchronizer.resume_at = now + PAUSE;
     }
 
-    fn update(&mut self, name: &Name, now: Instant) {
+    pub(super) fn update(&mut self, name: &Name, now: Instant) {
+        self.outdate_name(name);
         let registry = &self.registry;
         let text = name.as_str();
         let service = registry.service(text);
@@ -72,7 +74,8 @@ impl ServiceMesh {
         host.terminates_tls =
             policy.terminate_tls || route.is_some_and(|it| it.table.terminate_tls);
         let (instances, is_awaited) = &self.resolutions.update(name, instances, now);
-        if *is_awaited && !host.balancer.is_unused() {
+        host.awaits_names = *is_awaited && !host.balancer.is_unused();
+        if host.awaits_names {
             // The instances so far serve until the answer makes the name change again.
             return;
         }
@@ -92,13 +95,17 @@ impl ServiceMesh {
         host.is_public = route.is_some_and(|it| it.table.public);
         host.allows_http = route.is_some_and(|it| it.table.allow_http);
         host.is_registered = service.is_some() || route.is_some() || release.is_some();
-        self.detector.update(name, &policy.check, instances, now);
-        self.leases.handle_change(now, name, registry);
-        self.canaries.update(name, release, now);
+        let is_original = self.journal.is_none();
+        if is_original {
+            self.detector.update(name, &policy.check, instances, now);
+            self.leases.handle_change(now, name, registry);
+            self.canaries.update(name, release, now);
+        }
         self.outputs.extend(gone.into_iter().map(Output::Disconnect));
         self.collect_events(slot, now);
         self.hosts.remove_if_unused(slot);
-        if self.federation.update(name, self.registry.region(text), now) {
+        if is_original && self.federation.update(name, self.registry.region(text), now) {
+            self.outdate_regions();
             self.forget_remote_hosts();
         }
     }
@@ -113,8 +120,9 @@ impl ServiceMesh {
                 balancer::Event::PanicStarted => Some(Event::PanicStarted),
                 balancer::Event::PanicEnded => Some(Event::PanicEnded),
             };
-            let name = &self.hosts[slot].name;
-            self.outputs.extend(event.map(|event| Output::Event(name.clone(), event)));
+            let name = self.hosts[slot].name.clone();
+            self.outdate_name(&name);
+            self.outputs.extend(event.map(|event| Output::Event(name, event)));
         }
     }
 

@@ -83,6 +83,28 @@ pub struct Status {
     pub evicted_total: u64,
 }
 
+impl core::ops::Add for Status {
+    type Output = Status;
+
+    fn add(self, other: Status) -> Status {
+        Status {
+            client_connections: self.client_connections + other.client_connections,
+            instance_connections: self.instance_connections + other.instance_connections,
+            idle_connections: self.idle_connections + other.idle_connections,
+            requests: self.requests + other.requests,
+            used_bytes: self.used_bytes + other.used_bytes,
+            accepted_total: self.accepted_total + other.accepted_total,
+            opened_total: self.opened_total + other.opened_total,
+            requests_total: self.requests_total + other.requests_total,
+            invalid_total: self.invalid_total + other.invalid_total,
+            overloaded_total: self.overloaded_total + other.overloaded_total,
+            loops_total: self.loops_total + other.loops_total,
+            resent_total: self.resent_total + other.resent_total,
+            evicted_total: self.evicted_total + other.evicted_total,
+        }
+    }
+}
+
 /// The data plane. The `handle_` methods only take notes, and [`Proxy::work`] acts on them.
 pub struct Proxy<D: Director> {
     via: String,
@@ -299,6 +321,13 @@ impl<D: Director> Proxy<D> {
     /// What a tenant has now.
     pub fn usage(&self, tenant: Tenant) -> Usage {
         self.shares.usage(tenant)
+    }
+
+    /// What each tenant has that has ever had a request.
+    pub fn tenants(&self) -> impl Iterator<Item = (Tenant, Usage)> {
+        (0..self.shares.tenant_count())
+            .map(|number| Tenant(number as u16))
+            .map(|it| (it, self.usage(it)))
     }
 
     /// The current counts.

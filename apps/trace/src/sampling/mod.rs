@@ -104,6 +104,13 @@ impl Sampler {
         }
     }
 
+    /// Takes over the rates that another sampler has seen, unless that has another policy.
+    pub fn follow(&mut self, other: &Sampler) {
+        if self.policy == other.policy {
+            self.clone_from(other);
+        }
+    }
+
     /// Whether a trace with this random value is rejected, whenever it starts and however it ends.
     #[inline]
     pub(crate) fn always_rejects(&self, randomness: Randomness) -> bool {
@@ -120,6 +127,11 @@ impl Sampler {
         self.all.count(now);
         let (slow, error) = (self.slow.get(now).min(normal), self.errors.get(now).min(normal));
         Thresholds { normal, slow, error }
+    }
+
+    /// Counts a request whose caller has sampled the trace, and which a copy of this sampler has decided.
+    pub(crate) fn count_requested(&mut self, now: Instant) {
+        self.requested.count(now);
     }
 
     /// Returns the final threshold of the root span, or `None` if the trace is not kept. This never reverses

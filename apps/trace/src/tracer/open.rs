@@ -6,7 +6,7 @@ use super::ending::{SLOW_FACTOR, is_slow};
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
 use super::{Description, Kept, OperationId, SpanHandle, Subject, Tracer};
-use crate::{Relation, SamplingDecision, SpanContext, SpanId, Thresholds, TraceId};
+use crate::{Relation, Sampler, SamplingDecision, SpanContext, SpanId, Thresholds, TraceId};
 
 /// [`Tracer::keep_shared`] remembers so many traces, and keeps so many spans of each. A client may use one
 /// trace ID for all of its requests.
@@ -84,6 +84,35 @@ impl Tracer {
         }
         let parent = parent.map(|parent| parent.span_id);
         OpenSpan { context, is_shared: false, parent, relation: None, operation, start, thresholds }
+    }
+
+    /// Gives up a request, which the tracer of another processor will [adopt](Tracer::adopt).
+    pub fn hand_over(&mut self) {
+        self.opened -= 1;
+    }
+
+    /// Takes over a request that the tracer of another processor has opened, and counts it for the sampling of
+    /// an operation. `is_requested` says whether its parent was sampled.
+    pub fn adopt(
+        &mut self,
+        span: &mut OpenSpan,
+        operation: OperationId,
+        is_requested: bool,
+        now: Instant,
+    ) {
+        let sampler = &mut self.operations[usize::from(operation.0)].sampler;
+        if span.parent.is_none() {
+            sampler.start_root(now);
+        } else if is_requested {
+            sampler.count_requested(now);
+        }
+        span.operation = operation;
+        self.opened += 1;
+    }
+
+    /// The sampler of an operation. The tracer that hands requests over needs a recent copy of it.
+    pub fn sampler_mut(&mut self, operation: OperationId) -> &mut Sampler {
+        &mut self.operations[usize::from(operation.0)].sampler
     }
 
     /// Ends a span. If it is kept, it is returned, and so are the children that are made of it afterwards.

@@ -27,8 +27,8 @@
 //! # }
 //! ```
 //!
-//! A [`VirtioNet`] has one queue pair. A [`MultiQueueNet`] has several, each of which can be used by another
-//! core.
+//! A [`VirtioNet`] uses one queue pair, and can start [further ones](VirtioNet::with_further_pairs) for other
+//! cores. A [`MultiQueueNet`] has several equal pairs, and can restart with them.
 //!
 //! The buffers of transmitted frames are recovered when the next burst is sent and many are in flight, when
 //! the pool is empty while receiving, and in any case by the next [`VirtioNet::check_link`]. A busy loop can
@@ -38,6 +38,7 @@
 
 mod configuration;
 mod control;
+mod further;
 mod header;
 mod nic;
 mod nic_pair;
@@ -55,6 +56,7 @@ use crate::queue::RingFormat;
 use crate::transport::{DeviceType, Transport};
 pub use configuration::{FRAME_BYTES_MIN, LinkState, MacAddress, NetConfig};
 pub use control::Rss;
+pub use further::{FurtherPairs, WithFurtherPairs};
 pub use header::{Checksum, HEADER_BYTES, Header, HeaderError};
 pub use netio::{
     NetStatistics, OffloadSet, Outgoing, PartialChecksum, SegmentKind, Segmentation,
@@ -62,11 +64,8 @@ pub use netio::{
 };
 pub use nic::{MultiQueueConfig, MultiQueueNet, PAIRS_MAX, Spreading, Started};
 pub use nic_pair::NicPair;
-use offloads::Agreement;
 pub use offloads::{NicOffloads, OffloadCounts, Received};
 use pair::{Kick, QueuePair};
-use receive::Receiver;
-use transmit::Transmitter;
 
 /// The index of the receive queue.
 pub const RECEIVE_QUEUE: u16 = 0;
@@ -85,6 +84,7 @@ pub struct VirtioNet<T: Transport> {
     link_changes: u64,
     restarts: u64,
     fault: Option<Fault>,
+    spreading: Spreading,
 }
 
 impl<T: Transport> VirtioNet<T> {
@@ -100,29 +100,42 @@ impl<T: Transport> VirtioNet<T> {
         transport: T,
         config: NetConfig,
         pool: Pool,
+        allocate: impl FnMut(usize) -> Option<Region>,
+    ) -> Result<VirtioNet<T>, InitError> {
+        VirtioNet::start(Device::new(transport, DeviceType::Network), config, pool, allocate)
+    }
+
+    fn start(
+        mut device: Device<T>,
+        config: NetConfig,
+        pool: Pool,
+        allocate: impl FnMut(usize) -> Option<Region>,
+    ) -> Result<VirtioNet<T>, InitError> {
+        device.negotiate(|offered| configuration::select(offered, &config))?;
+        VirtioNet::open(device, config, pool, allocate)
+    }
+
+    /// Sets up the first pair of a NIC whose features are negotiated, and lets the NIC begin.
+    fn open(
+        mut device: Device<T>,
+        config: NetConfig,
+        pool: Pool,
         mut allocate: impl FnMut(usize) -> Option<Region>,
     ) -> Result<VirtioNet<T>, InitError> {
-        let mut device = Device::new(transport, DeviceType::Network);
-        device.negotiate(|offered| configuration::select(offered, &config))?;
         let mac = configuration::mac(&device)?;
         let mtu = configuration::mtu(&device, pool.buffer_bytes())?;
-        let agreement = Agreement::new(device.features());
-        let receive_ring =
-            device.set_up_queue(RECEIVE_QUEUE, config.queue_size_max, &mut allocate)?;
-        let transmit_ring =
-            device.set_up_queue(TRANSMIT_QUEUE, config.queue_size_max, &mut allocate)?;
-        let receiver = Receiver::new(receive_ring, pool, config.receive_buffers, agreement);
-        let transmitter = Transmitter::new(transmit_ring, mtu, agreement);
+        let pair = QueuePair::set_up(&mut device, 0, (&config, mtu), &pool, &mut allocate)?;
         let mut nic = VirtioNet {
             link: configuration::link(&device),
             device,
-            pair: QueuePair::new(0, receiver, transmitter),
+            pair,
             config,
             mac,
             mtu,
             link_changes: 0,
             restarts: 0,
             fault: None,
+            spreading: Spreading::None,
         };
         nic.device.start();
         nic.pair.refill(&mut nic.device);
@@ -137,6 +150,11 @@ impl<T: Transport> VirtioNet<T> {
     /// The MTU of the network: the maximum size of a packet without the Ethernet header, in bytes.
     pub fn mtu(&self) -> u16 {
         self.mtu
+    }
+
+    /// How flows are distributed among this pair and [further ones](VirtioNet::with_further_pairs).
+    pub fn spreading(&self) -> Spreading {
+        self.spreading
     }
 
     /// The ring format.
@@ -301,7 +319,10 @@ impl<T: Transport> VirtioNet<T> {
 
     /// Resets and restarts the NIC with the same rings.
     fn restart(&mut self) -> Result<(), InitError> {
-        if !self.stop() {
+        // Other processors have the further pairs, so those cannot be connected again.
+        if self.spreading != Spreading::None {
+            return Err(InitError::Configuration);
+        } else if !self.stop() {
             return Err(InitError::ResetIgnored);
         }
         let features = self.device.features();

@@ -11,11 +11,9 @@ use pool::{Pool, Region};
 
 use super::configuration::{self, LinkState, MacAddress, NetConfig};
 use super::control::{ControlQueue, Rss};
-use super::nic_pair::{Bells, NicPair};
-use super::offloads::{self, Agreement, NicOffloads};
+use super::nic_pair::NicPair;
+use super::offloads::{self, NicOffloads};
 use super::pair::{QueuePair, receive_queue};
-use super::receive::Receiver;
-use super::transmit::Transmitter;
 use crate::device::{Device, InitError};
 use crate::transport::{DeviceType, Doorbells, Transport};
 
@@ -47,10 +45,10 @@ pub type Started<T> = (MultiQueueNet<T>, Vec<NicPair<<T as Doorbells>::Doorbell>
 
 /// The negotiated parameters.
 #[derive(Debug)]
-struct Terms {
-    pairs: u16,
-    spreading: Spreading,
-    hash_types: u32,
+pub(super) struct Terms {
+    pub(super) pairs: u16,
+    pub(super) spreading: Spreading,
+    pub(super) hash_types: u32,
 }
 
 /// A NIC without its queue pairs.
@@ -112,34 +110,14 @@ impl<T: Doorbells> MultiQueueNet<T> {
         allocate: &mut impl FnMut(usize) -> Option<Region>,
     ) -> Result<(), InitError> {
         for (number, pool) in (0..self.terms.pairs).zip(pools) {
-            pairs.push(self.pair(number, pool, allocate)?);
+            let config = (&self.config.pair, self.mtu);
+            let pair = QueuePair::set_up(&mut self.device, number, config, pool, allocate)?;
+            pairs.push(NicPair::new(pair, &self.device, Arc::clone(&self.is_stopped)));
         }
         if let Some(number) = control_queue(&self.device)? {
             self.control = Some(ControlQueue::new(&mut self.device, number, allocate)?);
         }
         Ok(())
-    }
-
-    fn pair(
-        &mut self,
-        number: u16,
-        pool: &Pool,
-        allocate: &mut impl FnMut(usize) -> Option<Region>,
-    ) -> Result<NicPair<T::Doorbell>, InitError> {
-        let NetConfig { queue_size_max, receive_buffers, .. } = self.config.pair;
-        let agreement = Agreement::new(self.device.features());
-        let receive = receive_queue(number);
-        let ring = self.device.set_up_queue(receive, queue_size_max, allocate)?;
-        let receiver = Receiver::new(ring, pool.clone(), receive_buffers, agreement);
-        let ring = self.device.set_up_queue(receive + 1, queue_size_max, allocate)?;
-        let transmitter = Transmitter::new(ring, self.mtu, agreement);
-        let bells = Bells {
-            receive: self.device.transport().doorbell(receive),
-            transmit: self.device.transport().doorbell(receive + 1),
-            rung: 0,
-        };
-        let pair = QueuePair::new(number, receiver, transmitter);
-        Ok(NicPair { pair, bells, is_stopped: Arc::clone(&self.is_stopped) })
     }
 
     /// Starts the NIC, and sets the number of queue pairs.
@@ -251,7 +229,7 @@ impl<T: Doorbells> Drop for MultiQueueNet<T> {
 }
 
 impl Terms {
-    fn new<T: Transport>(device: &Device<T>, wanted: u16) -> Result<Terms, InitError> {
+    pub(super) fn new<T: Transport>(device: &Device<T>, wanted: u16) -> Result<Terms, InitError> {
         let there = configuration::pairs(device)?;
         let pairs = wanted.min(there);
         let (spreading, hash_types) = match configuration::hash_types(device)? {
@@ -264,7 +242,7 @@ impl Terms {
 }
 
 /// Selects the features to accept for this number of queue pairs.
-fn select(offered: u64, config: &MultiQueueConfig, wanted: u16) -> u64 {
+pub(super) fn select(offered: u64, config: &MultiQueueConfig, wanted: u16) -> u64 {
     let mut features = configuration::select(offered, &config.pair);
     if wanted > 1 {
         features |= configuration::select_pairs(offered, config.rss.is_some());
@@ -273,7 +251,7 @@ fn select(offered: u64, config: &MultiQueueConfig, wanted: u16) -> u64 {
 }
 
 /// The index of the control queue, which follows those of all pairs of the NIC, whether used or not.
-fn control_queue<T: Transport>(device: &Device<T>) -> Result<Option<u16>, InitError> {
+pub(super) fn control_queue<T: Transport>(device: &Device<T>) -> Result<Option<u16>, InitError> {
     if !device.has(configuration::FEATURE_CONTROL) {
         return Ok(None);
     }

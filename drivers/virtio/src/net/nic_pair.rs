@@ -8,9 +8,10 @@ use pool::Frame;
 
 use super::Outgoing;
 use super::offloads::{OffloadCounts, Received};
-use super::pair::{Kick, QueuePair};
+use super::pair::{Kick, QueuePair, receive_queue};
+use crate::device::Device;
 use crate::queue::QueueError;
-use crate::transport::Doorbell;
+use crate::transport::{Doorbell, Doorbells};
 use netio::NetStatistics;
 
 /// The doorbells of a queue pair.
@@ -28,7 +29,7 @@ impl<B: Doorbell> Kick for Bells<B> {
     }
 }
 
-/// A queue pair of a [`super::MultiQueueNet`], which can be moved to the core that uses it. Its methods are
+/// A queue pair of a NIC with several, which can be moved to the core that uses it. Its methods are
 /// those of [`super::VirtioNet`].
 ///
 /// Its buffers are recovered if the NIC is stopped or dropped first. If the pair is dropped before the NIC,
@@ -42,6 +43,16 @@ pub struct NicPair<B: Doorbell> {
 }
 
 impl<B: Doorbell> NicPair<B> {
+    pub(super) fn new<T: Doorbells<Doorbell = B>>(
+        pair: QueuePair,
+        device: &Device<T>,
+        is_stopped: Arc<AtomicBool>,
+    ) -> NicPair<B> {
+        let bell = |offset| device.transport().doorbell(receive_queue(pair.number()) + offset);
+        let bells = Bells { receive: bell(0), transmit: bell(1), rung: 0 };
+        NicPair { pair, bells, is_stopped }
+    }
+
     /// The index of the pair, from 0 on.
     pub fn number(&self) -> u16 {
         self.pair.number()
@@ -84,6 +95,11 @@ impl<B: Doorbell> NicPair<B> {
     /// See [`super::VirtioNet::send_packets`].
     pub fn send_packets(&mut self, packets: &mut VecDeque<Outgoing>) -> usize {
         self.pair.send_packets(&mut self.bells, packets)
+    }
+
+    /// See [`super::VirtioNet::in_flight`].
+    pub fn in_flight(&self) -> u16 {
+        self.pair.transmitter.in_flight()
     }
 
     /// See [`super::VirtioNet::reclaim`].

@@ -2,13 +2,16 @@
 
 use alloc::collections::VecDeque;
 
-use pool::Frame;
+use pool::{Frame, Pool, Region};
 
 use super::Outgoing;
-use super::offloads::{OffloadCounts, Received};
+use super::configuration::NetConfig;
+use super::offloads::{Agreement, OffloadCounts, Received};
 use super::receive::Receiver;
 use super::transmit::Transmitter;
+use crate::device::{Device, InitError};
 use crate::queue::QueueError;
+use crate::transport::Transport;
 use netio::NetStatistics;
 
 /// Sends notifications to a device.
@@ -33,8 +36,20 @@ pub(super) struct QueuePair {
 }
 
 impl QueuePair {
-    pub(super) fn new(number: u16, receiver: Receiver, transmitter: Transmitter) -> QueuePair {
-        QueuePair { number, receiver, transmitter, fault: None, is_closed: false }
+    /// Sets up both queues of the pair with this number.
+    pub(super) fn set_up<T: Transport>(
+        device: &mut Device<T>,
+        number: u16,
+        (config, mtu): (&NetConfig, u16),
+        pool: &Pool,
+        allocate: &mut impl FnMut(usize) -> Option<Region>,
+    ) -> Result<QueuePair, InitError> {
+        let (agreement, receive) = (Agreement::new(device.features()), receive_queue(number));
+        let ring = device.set_up_queue(receive, config.queue_size_max, allocate)?;
+        let receiver = Receiver::new(ring, pool.clone(), config.receive_buffers, agreement);
+        let ring = device.set_up_queue(receive + 1, config.queue_size_max, allocate)?;
+        let transmitter = Transmitter::new(ring, mtu, agreement);
+        Ok(QueuePair { number, receiver, transmitter, fault: None, is_closed: false })
     }
 
     pub(super) fn number(&self) -> u16 {

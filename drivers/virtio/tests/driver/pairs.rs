@@ -8,9 +8,11 @@ use netio::limits::INDIRECTION_ENTRIES;
 use netio::{MICROSOFT_KEY, Steering};
 use pool::{Frame, PAGE_BYTES, Pool};
 use virtio::fake::{FakeDoorbell, FakeNetwork, FakeOptions, FakeTransport, PACKED, allocate};
-use virtio::net::{LinkState, MultiQueueConfig, NetConfig, NicPair, Rss, Spreading, Started};
+use virtio::net::{
+    FurtherPairs, LinkState, MultiQueueConfig, NetConfig, NicPair, Rss, Spreading, Started,
+};
 use virtio::queue::QueueError;
-use virtio::{InitError, MultiQueueNet};
+use virtio::{InitError, MultiQueueNet, VirtioNet};
 
 type Nic = MultiQueueNet<FakeTransport>;
 type Pair = NicPair<FakeDoorbell>;
@@ -345,4 +347,31 @@ fn a_pair_that_the_nic_has_not_moved_is_notified_again_by_itself() {
         assert_eq!(kicks(), kicked, "it works");
         drop((nic, pairs));
     }
+}
+
+#[test]
+fn a_nic_starts_all_of_its_further_pairs_or_none() {
+    let start = |options: FakeOptions| {
+        let (pools, control) = (pools(3), options.queue_sizes.len() as u16 - 1);
+        let rss = Rss { key: MICROSOFT_KEY, table: *Steering::new(3).indirection() };
+        let further = FurtherPairs { pools: &pools[1..], config: CONFIG.pair, rss };
+        let (transport, network) = FakeNetwork::new(options);
+        let first = (CONFIG.pair, pools[0].clone());
+        let start = || VirtioNet::with_further_pairs(transport, first, &further, allocate).unwrap();
+        let ((nic, pairs), commands) = with_commands(&network, control, OK, start);
+        assert!(pairs.iter().all(|pair| pair.statistics().receive_buffers == DEPTH));
+        (nic.spreading(), Vec::from_iter(pairs.iter().map(Pair::number)), commands.concat())
+    };
+    assert_eq!(start(FakeNetwork::options_with_pairs(2)), (Spreading::None, vec![], vec![]));
+    let mut options = FakeNetwork::options_with_pairs(4);
+    assert_eq!(start(options.clone()), (Spreading::Automatic, vec![1, 2], vec![4, 0, 3, 0]));
+    options.features |= RSS;
+    options.configuration.resize(24, 0);
+    options.configuration[17..21].copy_from_slice(&[40, 128, 0, 0b11_1111]);
+    let (spreading, _, command) = start(options);
+    assert_eq!(
+        (spreading, &command[..3]),
+        (Spreading::Rss, &[4, 1, 0b10][..]),
+        "only TCP is hashed"
+    );
 }

@@ -18,6 +18,7 @@ use virtio::{InitError, VirtioBlk, VirtioNet, rng};
 use crate::device_error::DeviceError;
 use crate::disks::Controller;
 use crate::note;
+use crate::queues::{Bus, Shards};
 use crate::recorder::RecordedDisk;
 use crate::workers::Workers;
 
@@ -108,10 +109,11 @@ pub type Nics<T> = (VirtioNet<T>, Option<VirtioNet<T>>);
 /// # Errors
 /// If one is missing or cannot be used.
 #[optimize(size)]
-pub fn start_nics<T: Transport>(
+pub fn start_nics<T: Bus>(
     found: Vec<T>,
     settings: &Settings,
     packets: &Pool,
+    mut shards: Option<&mut Shards>,
     arena: &mut Option<Region>,
 ) -> Result<Nics<T>, DeviceError> {
     let (mut cluster, mut outside, is_routed) = (None, None, settings.network.is_some());
@@ -120,17 +122,17 @@ pub fn start_nics<T: Transport>(
     }
     for transport in found.into_iter().take(if is_routed { 1 } else { usize::MAX }) {
         let size = settings.ring_size;
-        let (name, place, queue_size_max, receive_buffers) = match nic_kind(&transport) {
-            _ if is_routed => ("NIC", &mut cluster, size, cluster_receive_buffers(size)),
-            Some(MAC_CLUSTER) => {
-                ("NIC of the cluster", &mut cluster, size, cluster_receive_buffers(size))
-            }
-            _ => ("NIC of the clients", &mut outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
+        let is_of_cluster = is_routed || nic_kind(&transport) == Some(MAC_CLUSTER);
+        let (name, place, queue_size_max, receive_buffers) = match is_of_cluster {
+            true if is_routed => ("NIC", &mut cluster, size, cluster_receive_buffers(size)),
+            true => ("NIC of the cluster", &mut cluster, size, cluster_receive_buffers(size)),
+            false => ("NIC of the clients", &mut outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
         };
         let config = NetConfig { queue_size_max, receive_buffers, ..NetConfig::default() };
-        let nic =
-            VirtioNet::new(transport, config, packets.clone(), |bytes| devices::cut(arena, bytes))
-                .map_err(|error| DeviceError::Unusable(name, error))?;
+        let shards = shards.take_if(|_| is_of_cluster);
+        let nic = transport
+            .start_nic((config, packets.clone()), shards, arena)
+            .map_err(|error| DeviceError::Unusable(name, error))?;
         note(&format_args!("{name}: {} rings, {}", nic.ring_format(), nic.offloads()));
         match nic.mtu() {
             mtu @ ..Settings::MTU_MIN => return Err(DeviceError::Narrow(name, mtu)),

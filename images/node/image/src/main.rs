@@ -13,8 +13,10 @@ mod disks;
 mod features;
 mod moment;
 mod overseer;
+mod queues;
 mod recorder;
 mod run;
+mod shard;
 mod terminal;
 mod workers;
 
@@ -36,12 +38,13 @@ use platform::screen::Everywhere;
 use platform::{backtrace, boot, entropy, memory, trial};
 use pool::{PAGE_BYTES, Pool, Region};
 use virtio::InitError;
-use virtio::transport::{Advice, Purpose, Transport, Unsupported};
+use virtio::transport::{Advice, Purpose, Unsupported};
 
 use device_error::DeviceError;
 use devices::{Devices, Finder};
 use disks::{Controller, Survey};
 use moment::Moment;
+use queues::{Bus, Shards};
 use recorder::{RecordedDisk, Recorder};
 use workers::Workers;
 
@@ -129,7 +132,7 @@ fn pool(arena: &mut Option<Region>, buffers: usize, buffer_bytes: usize) -> Pool
 
 /// Reads the settings, and starts the devices for them.
 #[optimize(size)]
-fn equip<T: Transport>(
+fn equip<T: Bus>(
     (nics, disks, seed, unsupported): Found<T>,
     mut arena: Option<Region>,
     interrupts: &Interrupts,
@@ -152,8 +155,9 @@ fn equip<T: Transport>(
     let mut settings = configuration::settings(&layers);
     let link_key = configuration::link_key(&settings, &mut survey.user_data);
     let identity = configuration::identity(&settings, core::mem::take(&mut survey.user_data));
-    // 512 packet buffers of one page each, and more for longer rings.
-    let packets = pool(&mut arena, packet_buffers(settings.ring_size), PAGE_BYTES);
+    // 512 packet buffers of one page each, and more for longer rings and for the frames of shards.
+    let for_shards = if settings.shards > 1 { ::shard::Layout::BUFFERS } else { 0 };
+    let packets = pool(&mut arena, packet_buffers(settings.ring_size) + for_shards, PAGE_BYTES);
     let volumes = Hardware::volume_buffers(identity.is_some());
     let volumes: Vec<_> =
         volumes.map(|it| (it.kind, pool(&mut arena, it.buffers, it.buffer_bytes))).collect();
@@ -167,11 +171,14 @@ fn equip<T: Transport>(
     if let Some(area) = &mut area {
         configuration::apply_overrides(&mut settings, area);
     }
-    let nics = devices::start_nics(nics, &settings, &packets, &mut arena);
+    let processors = start_processors(settings.processors_max);
+    let mut shards = Shards::plan(settings.shards, processors);
+    let nics = devices::start_nics(nics, &settings, &packets, shards.as_mut(), &mut arena);
     let (cluster, outside) = or_refuse(nics, &unsupported);
     let mut disk = or_refuse(disk, &unsupported);
     memory::give_rest_to_heap(arena);
-    let processors = start_processors(settings.processors_max);
+    let (sharding, pools, pairs) =
+        shards.map(|it| it.finish(&cluster, &packets)).unwrap_or_default();
     let bits = entropy::gather(seed).unwrap_or_else(|| refuse(Exit::Device, &NO_ENTROPY));
     let mut random = Random::new(core::array::from_fn(|at| bits[at / 8].to_le_bytes()[at % 8]));
     let seed = random.number() as u64;
@@ -182,6 +189,7 @@ fn equip<T: Transport>(
     });
     let hardware = Hardware {
         processors: processors.count(),
+        sharding,
         identity,
         packets,
         blocks,
@@ -205,7 +213,7 @@ fn equip<T: Transport>(
     settings.holds_formats |= hardware.boot.as_ref().is_some_and(|it| it.record.newest.is_some());
     let buttons = Buttons::enable(interrupts);
     let (first_sector, disk) = (disk.first, RecordedDisk::new(disk.driver, recorder));
-    let workers = Workers::start(processors);
+    let workers = Workers::new(processors, &pools, pairs);
     (settings, hardware, Devices { cluster, outside, disk, first_sector, buttons, workers }, seed)
 }
 
@@ -233,7 +241,7 @@ fn fresh_bits() -> Vec<u8> {
 
 /// Creates a node with these devices, and runs it until it stops.
 #[optimize(size)]
-fn start<T: Transport + 'static>(
+fn start<T: Bus + 'static>(
     found: Found<T>,
     arena: Option<Region>,
     interrupts: &Interrupts,

@@ -64,6 +64,7 @@ pub fn run<T: Transport>(
     mut moment: Moment,
     loaded: Option<bootdisk::Start>,
 ) -> Stop {
+    devices.workers.start(node.take_shards());
     memory::enlarge_translations();
     let mut idle = Idle::new(clock);
     let mut overseer = Overseer::new(loaded, &idle, clock.now());
@@ -206,6 +207,7 @@ fn take_input<T: Transport>(
         completion.operation = completion.operation.shifted(devices.first_sector.wrapping_neg());
         node.handle_completion(completion, moment.now);
     }
+    devices.workers.deliver_parcels(node, moment);
     devices.workers.return_jobs(node, moment.now);
     let typed = terminal.receive(node);
     // Also without input, so that a doubt is settled by the next heartbeat rather than by a read.
@@ -240,6 +242,7 @@ fn take_output(
                 waiting.disk.push_back(request);
             }
             Output::Job(processor, job) => workers.lend(processor, job),
+            Output::Parcel(processor, parcel) => workers.send(processor, parcel),
             Output::Console(bytes) => terminal.queue(&bytes),
             // Only the simulator makes such requests.
             Output::Answer(..) => {}
@@ -294,6 +297,7 @@ fn give_output<T: Transport>(
     devices: &mut Devices<T>,
     waiting: &mut Waiting,
 ) -> usize {
+    devices.workers.flush();
     devices.disk.driver().submit_burst(&mut waiting.disk);
     let mut sent =
         send(&mut devices.cluster, &mut waiting.cluster, node.is_congested(Nic::Cluster));

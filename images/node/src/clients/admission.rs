@@ -36,7 +36,7 @@ pub(crate) struct Shortage {
     pub(crate) advice: &'static str,
 }
 
-const NO_CLIENTS: Shortage = Shortage {
+pub(super) const NO_CLIENTS: Shortage = Shortage {
     resource: "connections",
     advice: "clients are refused, because there are too many; close idle connections, use other nodes too, \
              or give this node more memory",
@@ -278,7 +278,7 @@ impl Clients {
                 self.protocols.close(connection, id, socket, kv, now);
             }
             Some(Client::Service { service, opening, is_outgoing }) => {
-                self.encryption.identities.forget(socket);
+                self.encryption.identities.forget(socket.into());
                 self.outgoing -= usize::from(is_outgoing);
                 self.shares.opened[index_of(service)] -= usize::from(is_outgoing);
                 self.stream_news.push((socket, service, StreamNews::of_closed(opening)));

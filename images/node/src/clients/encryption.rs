@@ -4,45 +4,32 @@
 //! few itself, so that heartbeats and established connections are served however many clients reconnect.
 
 use alloc::collections::{BTreeSet, VecDeque};
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt::Display;
 
 use base::{Duration, Instant};
 use kv::KvService;
-use net::host::{ConnectError, ConnectionId, HostStack, Need};
+use net::host::{ConnectError, HostStack, Need};
 use security::{Issuer, NODE_HOST, State};
-use service::StreamNews;
+use service::handshake::{
+    EVICT_EVERY, HANDSHAKE_MAX, NO_TLS, STARVING_MAX, STEPS_PER_TURN, TOO_SLOW, failure,
+    why_not_served,
+};
+use service::{Peers, StreamNews};
 use tls::{Certificate, Name, Server, Session, Step};
 
 use super::failures::Failures;
 use super::handshakes::{HandshakeJob, Handshakes};
-use super::identities::Identities;
 use super::vouching::{ClientAuthorities, complaint};
 use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::statistics::TlsCounts;
 use crate::web::transport_of;
 
-/// How many steps of handshakes one iteration of the event loop runs. A slow step is the last one.
-const STEPS_PER_TURN: usize = 2;
 /// How long the deferred handshakes wait for the next turn.
 const NEXT_TURN: Duration = Duration::from_micros(100);
-/// A handshake that takes longer is ended.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// When connections have waited this long for memory, the session with the most memory is closed.
-const STARVING_MAX: Duration = Duration::from_secs(1);
-/// While connections still wait for memory after that, a further session is closed at this interval.
-const EVICT_EVERY: Duration = Duration::from_millis(10);
-/// A TLS record with the fatal alert `internal_error`, which a node sends if it has no key.
-const NO_TLS: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
 /// The names that every node has.
 const FIXED_HOSTS: [&str; 3] = [NODE_HOST, "localhost", "127.0.0.1"];
-const TOO_SLOW: &str = "TLS: the peer has not finished in time";
-const NO_KEY: &str = "TLS: this node was started without its link key";
-const NOT_SERVED: &str =
-    "TLS: the first message is invalid, or asks the mesh for a name of the nodes";
 
 /// The node's own TLS server.
 #[derive(Debug)]
@@ -88,15 +75,15 @@ struct Deadline {
 #[derive(Debug, Default)]
 pub(super) struct Encryption {
     /// `None` if the node has no key.
-    issuer: Option<Issuer>,
+    pub(super) issuer: Option<Issuer>,
     /// Created for the first client, and again when its certificate is out of date.
     own: Option<OwnServer>,
-    pub(super) identities: Identities,
+    pub(super) identities: Peers,
     client_authorities: ClientAuthorities,
     /// The names of this node beside the addresses of its NICs.
     hosts: Vec<String>,
     /// The date at which the node's clock began, in milliseconds since 1970.
-    origin_unix_ms: u64,
+    pub(super) origin_unix_ms: u64,
     turn: Turn,
     pub(super) handshakes: Handshakes,
     /// The connections that wait for a turn or a worker, the oldest first.
@@ -110,7 +97,7 @@ pub(super) struct Encryption {
     /// The memory that all sessions may take.
     pub(super) bytes_max: usize,
     pub(super) counts: TlsCounts,
-    failures: Failures,
+    pub(super) failures: Failures,
 }
 
 impl Encryption {
@@ -158,15 +145,6 @@ impl Encryption {
         let mut session = own.server.accept(issuer.random());
         self.client_authorities.prepare(&mut session, date);
         Some(session)
-    }
-}
-
-/// The line of the log for a handshake that has failed.
-#[cold]
-fn failure(stack: &HostStack, id: ConnectionId, cause: &dyn Display) -> String {
-    match stack.remote(id) {
-        Some(peer) => format!("a handshake with {} has failed: {cause}", peer.ip()),
-        None => format!("a handshake has failed: {cause}"),
     }
 }
 
@@ -348,19 +326,19 @@ impl Clients {
         let ConnectionKey { nic, id } = socket;
         let encryption = &mut self.encryption;
         let date = encryption.renew(now);
-        let client_hello = encryption.identities.client_hellos.remove(&socket);
+        let client_hello = encryption.identities.client_hellos.remove(&socket.into());
         // The step counts only for a service, for which it may have to issue a certificate.
         encryption.turn.steps -= usize::from(client_hello.is_none());
         let session = match client_hello {
             Some(it) => encryption
                 .issuer
                 .as_mut()
-                .and_then(|issuer| encryption.identities.accept(socket, it, issuer, date)),
+                .and_then(|issuer| encryption.identities.accept(socket.into(), it, issuer, date)),
             None => encryption.accept(&self.stacks, date),
         };
         let stack = stack_mut(&mut self.stacks, nic)?;
         let Some(session) = session else {
-            let cause = if self.encryption.issuer.is_some() { NOT_SERVED } else { NO_KEY };
+            let cause = why_not_served(self.encryption.issuer.is_some());
             self.encryption.failures.note(failure(stack, id, &cause), now);
             stack.send(id, NO_TLS);
             stack.close(id);
@@ -485,7 +463,7 @@ impl Clients {
             }
             Client::Service { .. } => {
                 let voucher = session.voucher().and_then(|it| it.as_ref().ok());
-                identities.conclude(socket, &chain, voucher, issuer.as_mut()?);
+                identities.conclude(socket.into(), &chain, voucher, issuer.as_mut()?);
                 self.note_connected(socket);
             }
         }

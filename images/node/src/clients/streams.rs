@@ -150,6 +150,12 @@ impl From<StreamId> for ConnectionKey {
     }
 }
 
+impl From<ConnectionKey> for StreamId {
+    fn from(ConnectionKey { nic, id }: ConnectionKey) -> StreamId {
+        StreamId(nic, id)
+    }
+}
+
 pub(super) fn nic_for(peer: IpAddr, is_routed: bool) -> Nic {
     if is_routed || is_on_cluster(peer) { Nic::Cluster } else { Nic::Outside }
 }
@@ -289,14 +295,12 @@ impl Streams for Lent<'_> {
         if id.is_local() || is_reserved || !self.clients.connections.contains_key(&socket) {
             return self.get(id).abort();
         }
-        let identities = &mut self.clients.encryption.identities;
-        identities.client_hellos.insert(socket, client_hello);
-        identities.peers.insert(socket, Peer::Handshaking);
+        self.clients.encryption.identities.greet(id, client_hello);
         self.clients.touched.insert(socket);
     }
 
     fn peer(&self, id: StreamId) -> Option<Peer> {
-        self.clients.encryption.identities.peers.get(&id.into()).cloned()
+        self.clients.encryption.identities.known.get(&id).cloned()
     }
 
     fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId> {

@@ -24,7 +24,7 @@ impl Node {
         };
         let response = match command {
             Command::Show(wanted) => {
-                report(wanted, &caller, &self.view(&self.clients.counts(), now))
+                report(wanted, &caller, &self.view(&self.client_counts(), now))
             }
             Command::ShowInsecureClients => match self.state.store() {
                 Some(kv) => {
@@ -44,7 +44,7 @@ impl Node {
             Command::Found => self.found(now),
             Command::Disconnect(is_disconnected) => {
                 self.disconnect(is_disconnected, now);
-                report(Report::Links, &caller, &self.view(&self.clients.counts(), now))
+                report(Report::Links, &caller, &self.view(&self.client_counts(), now))
             }
             Command::Transfer(to) => match self.replica.hand_over(to, now) {
                 Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),

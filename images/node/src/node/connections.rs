@@ -80,12 +80,7 @@ impl Node {
         if !(has_told_services && pass == Pass::First) {
             self.clients.flush(now);
         }
-        if let Some(Shortage { resource, advice }) = self.clients.poll_shortage() {
-            self.shortages.report("clients", resource, advice.into(), &mut self.log, now);
-        }
-        while let Some(line) = self.clients.poll_tls_failure() {
-            log::warn!(logger: self.log.at(now), target: "clients", "{line}");
-        }
+        self.report_trouble(now);
         self.fetch_from_stacks(now);
         while let Some(id) = self.clients.poll_abandoned() {
             self.cancel(id, now);
@@ -93,6 +88,17 @@ impl Node {
         self.start_http_requests(now);
         if self.clients.are_events_due(now) {
             self.serve_watchers(now);
+        }
+    }
+
+    /// Logs what connections have run out of, and the handshakes that have failed.
+    #[inline(always)]
+    pub(super) fn report_trouble(&mut self, now: Instant) {
+        if let Some(Shortage { resource, advice }) = self.clients.poll_shortage() {
+            self.shortages.report("clients", resource, advice.into(), &mut self.log, now);
+        }
+        while let Some(line) = self.clients.poll_tls_failure() {
+            log::warn!(logger: self.log.at(now), target: "clients", "{line}");
         }
     }
 
@@ -115,7 +121,7 @@ impl Node {
         let Some(kv) = self.state.store_mut() else { return };
         self.has_moved = true;
         let Some((id, subject)) = self.clients.poll_report(kv, now) else { return };
-        let counts = self.clients.counts();
+        let counts = self.client_counts();
         match web::answer_watchers(&subject, self.clients.gate(), &self.view(&counts, now)) {
             Answer::Request(admitted) => {
                 self.request(admitted, Requester::Watchers(id), SpanHandle::NONE, now)
@@ -140,7 +146,7 @@ impl Node {
                 if let Some(caller) = &visitor.caller {
                     self.clients.note_request(transport, caller.grant.login, now);
                 }
-                let counts = self.clients.counts();
+                let counts = self.client_counts();
                 web::answer(request, visitor, self.clients.gate(), &self.view(&counts, now))
             }
             Err(refused) => refused.into(),

@@ -54,7 +54,7 @@ impl Node {
         let span = commands::operation(id)
             .map(|name| self.probe.get().start_request(&name, telemetry::SHELL, None));
         let span = span.unwrap_or_default();
-        let counts = self.clients.counts();
+        let counts = self.client_counts();
         let caller =
             if let Terminal::Http(_, caller) = &terminal { caller.clone() } else { Caller::SYSTEM };
         let response = match commands::execute(id, arguments, caller, &self.view(&counts, now)) {

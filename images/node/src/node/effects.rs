@@ -63,6 +63,9 @@ impl Node {
             Effect::Memory(effect) => self.lend_memory(service, effect, now),
             Effect::Network(effect) => self.use_network(service, effect, now),
             Effect::Secrets(SecretsEffect::ReplaceKey(id, key)) => self.replace_key(id, *key, now),
+            Effect::Shards(processor, letter) => {
+                self.sharded.as_mut().expect("the node has shards").shards.post(processor, letter)
+            }
             Effect::Signing(effect) => self.follow_signer(effect, now),
             Effect::Slice => self.slices.push_back(service.messages.code()),
             Effect::Workers(job) => self.lend_job(Lender::Service(service.messages), job),
@@ -107,7 +110,10 @@ impl Node {
     #[inline]
     fn use_network(&mut self, service: &'static Definition, effect: NetworkEffect, now: Instant) {
         match effect {
-            NetworkEffect::Listen(ports) => self.clients.listen(service, &ports),
+            NetworkEffect::Listen(ports) => {
+                self.clients.listen(service, &ports);
+                self.sharded.iter_mut().for_each(|it| it.hurry());
+            }
             NetworkEffect::Connect(ticket, to) => {
                 self.connect_for(service, ticket, to, now);
                 self.has_moved = true;

@@ -42,6 +42,11 @@ impl Node {
                 return Some(output);
             }
         }
+        if self.sharded.is_some()
+            && let Some(parcel) = self.poll_shards(now)
+        {
+            return Some(parcel);
+        }
         let (nic, frame) = self.traffic.poll_transmit(now)?;
         if let Some(Delay { peer, since }) = self.traffic.take_delay() {
             self.probe.get().frame_delayed(peer, since);
@@ -135,6 +140,9 @@ impl Node {
         while let Some(line) = self.console.poll_line() {
             self.execute_line(Terminal::Serial(line.source), &line.text, now);
             self.pending = Pending::Anything;
+        }
+        if self.sharded.is_some() {
+            self.review_shards(now);
         }
         self.show_console();
         self.stop_if_left(now);

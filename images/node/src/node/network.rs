@@ -154,6 +154,7 @@ impl Node {
             &|| Event::Network(NetworkEvent::Configured { address, resolvers: &resolvers }),
             now,
         );
+        self.sharded.iter_mut().for_each(|it| it.hurry());
         routed.attachment = attachment;
         routed.resolvers = resolvers;
         routed.review_at = now;

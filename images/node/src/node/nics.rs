@@ -25,7 +25,14 @@ impl Node {
 
     /// Updates the statistics of a NIC, for reports.
     pub fn handle_nic(&mut self, nic: Nic, report: NicReport, now: Instant) {
-        self.traffic.handle_nic(nic, report, now);
+        let queues =
+            self.sharded.iter().flat_map(|it| it.shards.all_figures()).filter_map(|it| it.queue);
+        self.traffic.handle_nic(
+            nic,
+            report,
+            queues.fold(Default::default(), |sum, it| sum + it),
+            now,
+        );
     }
 
     /// Records how many frames an iteration of the event loop has processed, and how long it took. Long

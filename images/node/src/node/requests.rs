@@ -88,7 +88,7 @@ impl Node {
         now: Instant,
     ) {
         if call.is::<CollectMetrics>() {
-            let page = metrics::text(&self.view(&self.clients.counts(), now), Format::Prometheus);
+            let page = metrics::text(&self.view(&self.client_counts(), now), Format::Prometheus);
             let outcome = Outcome::Returned(AnyOutput::of::<CollectMetrics>(page));
             return self.services.handle_outcome(caller, ticket, outcome, now);
         }

@@ -18,6 +18,7 @@ use store::Store;
 use telemetry::{LogBuffer, Probe};
 use traffic::Traffic;
 
+use super::sharding::Sharded;
 use super::{
     About, Held, Incoming, Node, Pending, Waiting, guarding, network, publishing, seizure,
     store_memory, time,
@@ -63,7 +64,8 @@ impl Node {
     ) -> Result<Node, Stop> {
         check_hardware(&settings, &raft, &hardware)?;
         let key_tables = hardware.identity.as_ref().map_or(0, Identity::table_bytes);
-        let memory = MemoryPlan::with_key_tables(hardware.memory_bytes, key_tables)
+        let of_shards = hardware.sharding.as_ref().map_or(0, |it| it.layout.memory_bytes());
+        let memory = MemoryPlan::with_key_tables(hardware.memory_bytes - of_shards, key_tables)
             .map_err(Stop::Settings)?;
         memory.bound(&mut raft);
         let machine = KvMachine::with_memory(memory.store)
@@ -87,7 +89,7 @@ impl Node {
         if cfg!(feature = "adversary") {
             log::warn!(logger: log.at(now), target: "adversary", "{FOR_TESTS}");
         }
-        let clients = Clients::new(&settings, &mut hardware, &memory, prng.next_u64(), now);
+        let mut clients = Clients::new(&settings, &mut hardware, &memory, prng.next_u64(), now);
         let prompt = format!("node{}> ", settings.id);
         let mut traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
         let routed = network::Routed::new(
@@ -101,6 +103,8 @@ impl Node {
             traffic.set_mac(hardware.mac);
         }
         let services = hardware.start_services(&settings, &memory, &probe, &mut prng)?;
+        let sharded =
+            hardware.sharding.map(|it| Sharded::new(it, &settings, &mut clients, &mut prng));
         let origin_unix_nanos = settings.wall_ms.saturating_mul(time::NANOS_PER_MS);
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
@@ -119,6 +123,7 @@ impl Node {
             services,
             slices: VecDeque::new(),
             workers: Workers::new(hardware.processors),
+            sharded,
             waiting: Waiting::default(),
             held: Held::default(),
             guard: guarding::Guard::default(),

@@ -47,6 +47,7 @@ impl Node {
             messages_refused: replica.messages_refused(),
             machine: about.machine,
             workers: &self.workers,
+            shards: self.sharded.as_ref().map(|it| &it.shards),
             memory: &about.memory,
             now,
             urls: self.clients.gate().nodes(),
@@ -64,6 +65,7 @@ impl Node {
         if now < self.facts_due {
             return;
         }
+        let rejected_connections = self.client_counts().rejected;
         let (Some(kv), Some(member)) = (self.state.store_mut(), self.replica.member()) else {
             return;
         };
@@ -73,7 +75,7 @@ impl Node {
             version: env!("CARGO_PKG_VERSION"),
             port: RESP_PORT,
             clients_max: self.about.memory.connections.clients,
-            rejected_connections: self.clients.counts().rejected,
+            rejected_connections,
             role: match raft.state {
                 RaftState::Follower => service::Role::Follower,
                 RaftState::Candidate => service::Role::Candidate,

@@ -44,7 +44,7 @@ pub(crate) fn report(report: Report, caller: &Caller, view: &View<'_>) -> Respon
         Report::Links => Record(links::status(links, raft.leader(), view)),
         Report::Processors => {
             let uptime = shell::Record::default().with("uptime_ms", view.now.as_millis());
-            Record(uptime.with("processors", super::processors(view)))
+            Record(uptime.with("processors", super::processors::list(view)))
         }
         Report::Log(Count::Default) => Listing(entries::latest(raft, entries::LISTED, caller)),
         Report::Log(Count::Exactly(count @ 1..=entries::LISTED_MAX)) => {

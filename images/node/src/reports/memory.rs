@@ -44,7 +44,9 @@ pub(crate) fn shares(view: &View<'_>) -> Vec<Share> {
     ];
     let tracing = plan.tracing.bytes() + plan.spare_lent;
     let rest = [share("services", plan.services, shared), share("tracing", tracing, tracing)];
-    [&core[..], &own, &rest, &borrowed].concat()
+    let shards =
+        view.shards.map(|it| it.layout().memory_bytes()).map(|bytes| share("shards", bytes, bytes));
+    [&core[..], &own, &rest, shards.as_slice(), &borrowed].concat()
 }
 
 /// `node memory`.

@@ -98,6 +98,7 @@ impl Settings {
             path: None,
             ring_size: limits::RING_SIZE,
             processors_max: limits::PROCESSORS_MAX,
+            shards: 1,
             mtu: Settings::MTU_MAX,
             network: None,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
@@ -155,6 +156,10 @@ impl Settings {
                 let count =
                     value.parse().ok().filter(|it| (1..=limits::PROCESSORS_MAX).contains(it));
                 self.processors_max = count.ok_or("a number from 1 to 64")?;
+            }
+            "coterie.shards" => {
+                let count = value.parse().ok().filter(|it| (1..=limits::SHARDS_MAX).contains(it));
+                self.shards = count.ok_or("a number from 1 to 16")?;
             }
             "coterie.mtu" => {
                 let is_valid = |mtu: &u16| (Settings::MTU_MIN..=Settings::MTU_MAX).contains(mtu);

@@ -155,7 +155,11 @@ impl Group {
                 Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
                 Output::Answer(_, reply) => self.answer = Some(reply),
                 Output::Stop(stop) => self.stops.push((id, stop)),
-                Output::Transmit(..) | Output::Console(_) | Output::Disk(_) | Output::Job(..) => {}
+                Output::Transmit(..)
+                | Output::Console(_)
+                | Output::Disk(_)
+                | Output::Job(..)
+                | Output::Parcel(..) => {}
             }
         }
         frames

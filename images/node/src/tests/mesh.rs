@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 
 use crate::tests::world::{Answer, COLLECTOR_PORT, World, statuses};
 
-const INSTANCE: &str = r#"{"address":"10.77.0.2:4318"}"#;
-const UNCHECKED: &str = r#"{"check":{"enabled":false}}"#;
+pub(super) const INSTANCE: &str = r#"{"address":"10.77.0.2:4318"}"#;
+pub(super) const UNCHECKED: &str = r#"{"check":{"enabled":false}}"#;
 
-fn request(method: &str, path: &str, body: &str) -> String {
+pub(super) fn request(method: &str, path: &str, body: &str) -> String {
     format!(
         "{method} /v1/mesh{path} HTTP/1.1\r\nHost: node\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     )
 }
 
-fn split(response: &str) -> (u16, String) {
+pub(super) fn split(response: &str) -> (u16, String) {
     let answer = Answer::of(response);
     (answer.status, answer.body)
 }
@@ -28,14 +28,14 @@ fn call(world: &mut World, method: &str, path: &str, body: &str) -> (u16, String
     (answer.status, answer.body)
 }
 
-fn json(world: &mut World, method: &str, path: &str, body: &str) -> Value {
+pub(super) fn json(world: &mut World, method: &str, path: &str, body: &str) -> Value {
     let (status, text) = call(world, method, path, body);
     assert_eq!(status, 200, "{method} {path}: {text}");
     serde_json::from_str(&text).expect("it is JSON")
 }
 
 /// A node with the service `orders`, which has the instance `a`.
-fn with_orders() -> World {
+pub(super) fn with_orders() -> World {
     let mut world = World::start();
     json(&mut world, "PUT", "/services/orders", UNCHECKED);
     json(&mut world, "PUT", "/services/orders/instances/a", INSTANCE);

@@ -12,6 +12,7 @@ use crate::hardware::Hardware;
 use crate::node::Node;
 use crate::output::Output;
 use crate::settings::{HTTP_PORT, RESP_PORT, Settings};
+use crate::tests::workers::{self, Workers};
 
 /// The port on which the machine with the clients listens.
 pub(crate) const COLLECTOR_PORT: u16 = 4318;
@@ -23,6 +24,7 @@ const SILENCE_MS: usize = 100;
 /// Node 1, which usually leads alone, and a machine with clients that has the address of node 2.
 pub(crate) struct World {
     pub(crate) node: Node,
+    pub(crate) workers: Workers,
     disk: Disk,
     /// The other nodes that are running.
     others: Vec<(u16, Node, Disk)>,
@@ -64,6 +66,9 @@ pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: In
     let images = has_containers.then(|| (store::Kind::IMAGES, Pool::on_heap(1, 4 * PAGE_BYTES)));
     let mut hardware = Hardware::simulated(packets.clone(), disk_sectors, 48 << 20)
         .with_volumes(&[], images.as_slice());
+    if settings.id.get() == 1 {
+        workers::equip(&mut hardware);
+    }
     if has_key {
         let (own, authority) = ((settings.cluster, settings.id), SigningKey::take(&mut [4; 32]));
         let mut file = LinkKey::issue(&[(authority, sealing_key())], own, [own.1.get() as u8; 32]);
@@ -130,7 +135,7 @@ impl World {
 
     fn of(settings: &str, has_containers: bool) -> World {
         let (packets, now) = (Pool::on_heap(4_096, PAGE_BYTES), Instant::from_millis(1));
-        let node = boot(settings, has_containers, &packets, now);
+        let mut node = boot(settings, has_containers, &packets, now);
         let config = Config {
             mac: cluster_mac(id(2)),
             address: cluster_ip(id(2)),
@@ -143,6 +148,7 @@ impl World {
         machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
         let (disk, others, is_mute, is_cut_off, is_disk_stalled) = Default::default();
         let mut world = World {
+            workers: Workers::start(&mut node, now),
             node,
             disk,
             others,
@@ -167,12 +173,14 @@ impl World {
     pub(crate) fn restart(&mut self) {
         self.disk.crash();
         self.node = boot("", true, &self.packets, self.now);
+        self.workers = Workers::start(&mut self.node, self.now);
     }
 
     /// The power of node 1 fails, and it starts again with the settings of its first start.
     pub(crate) fn restart_as_before(&mut self) {
         self.disk.crash();
         self.node = boot(&self.settings, true, &self.packets, self.now);
+        self.workers = Workers::start(&mut self.node, self.now);
     }
 
     /// Flips a bit wherever the disk of node 1 has these bytes, and returns how often.
@@ -194,7 +202,7 @@ impl World {
     /// A millisecond passes.
     pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(1);
-        let mut frames = Vec::new();
+        let mut frames = self.workers.step(&mut self.node, self.now);
         let others = self.others.iter_mut().map(|(_, node, disk)| (node, disk, false));
         for (node, disk, is_first) in
             [(&mut self.node, &mut self.disk, true)].into_iter().chain(others)
@@ -219,7 +227,7 @@ impl World {
                             && (self.is_mute || self.is_cut_off)
                             && !frame.starts_with(&cluster_mac(id(2)).0) => {}
                     Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
-                    _ => {}
+                    output => self.workers.take(output),
                 }
             }
         }
@@ -235,7 +243,7 @@ impl World {
         self.machine.set_room(|_| 32);
         self.machine.flush(self.now);
         while let Some(frame) = self.machine.poll_transmit() {
-            self.node.handle_frame(Nic::Cluster, copy(&self.packets, &frame), self.now);
+            self.workers.receive(&mut self.node, copy(&self.packets, &frame), self.now);
         }
         self.node.handle_iteration(1, Duration::from_micros(100));
     }
@@ -256,6 +264,7 @@ impl World {
     pub(crate) fn pass_ms(&mut self, count: usize) {
         (0..count).for_each(|_| self.step());
         self.node.check_invariants();
+        self.workers.check_invariants();
     }
 
     /// Connects an HTTP client.

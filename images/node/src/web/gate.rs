@@ -129,10 +129,13 @@ impl Gate {
 
     /// Whether the settings or the owner say that nodes have this host name or address.
     pub(crate) fn is_given_to_nodes(&self, name: &str) -> bool {
-        let is_in = |url: &str| authority(url).and_then(|it| it.split(':').next()) == Some(name);
-        self.is_name_of_node(name)
-            || self.host_names.iter().any(|it| it == name)
-            || self.nodes.iter().any(|(_, url)| is_in(url))
+        self.given_to_nodes().any(|it| it == name)
+    }
+
+    /// All such names and addresses.
+    pub(crate) fn given_to_nodes(&self) -> impl Iterator<Item = &str> {
+        let in_urls = self.nodes.iter().filter_map(|(_, url)| authority(url)?.split(':').next());
+        self.names.iter().flatten().chain(&self.host_names).map(String::as_str).chain(in_urls)
     }
 
     /// Whether a host name in lower case, or an address, belongs to management. No route table gets it.

@@ -156,10 +156,12 @@ impl MeshService {
             Call::DeleteIfUnused(name) => Command::DeleteUnusedService { name },
             Call::StopReusing(address) => {
                 self.proxy_mut().stop_reusing(address);
+                self.retire_in_shards(address);
                 return self.conclude(request, Ok(Some(Response::returning::<Call>(()))));
             }
             Call::SetProxyDraining(is_draining) => {
                 self.proxy_mut().set_draining(is_draining);
+                self.settings.is_draining = is_draining;
                 return self.conclude(request, Ok(Some(Response::returning::<Call>(()))));
             }
         };

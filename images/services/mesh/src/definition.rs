@@ -8,6 +8,7 @@ use service::{Account, Capability, Definition, MachineDefinition, Route, ShellCo
 use wire::ServiceId;
 
 use super::operation::{Item, Operation, Report};
+use super::shard::MeshShard;
 use super::{MeshService, arguments};
 
 const SERVICE: &str = "/v1/mesh/services/NAME";
@@ -31,7 +32,13 @@ pub const VERSION: u32 = 6;
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
-    capabilities: &[Capability::Memory, Capability::Network, Capability::Secrets],
+    capabilities: &[
+        Capability::Memory,
+        Capability::Network,
+        Capability::Secrets,
+        Capability::Shards,
+    ],
+    start_shard: Some(|start| Box::new(MeshShard::new(start))),
     ports: &[MESH_PORT, dns::PORT],
     udp_ports: &[dns::PORT..=dns::PORT, dns::QUERY_PORTS],
     machine: Some(MachineDefinition {

@@ -10,9 +10,11 @@ mod callees;
 mod calls;
 mod changes;
 mod definition;
+mod detours;
 mod documents;
 mod explain;
 mod freshness;
+mod letters;
 mod metrics;
 mod network;
 mod operation;
@@ -22,6 +24,8 @@ mod queries;
 mod receipt;
 mod regions;
 mod resolving;
+mod shard;
+mod sharding;
 mod shortages;
 mod spans;
 mod traffic;
@@ -72,9 +76,19 @@ fn ticket_of(id: RequestId) -> Ticket {
     Ticket(OF_REQUEST | id.0)
 }
 
-struct MeshService {
+/// The largest head that any service allows.
+fn head_max_bytes(mesh: &ServiceMesh) -> usize {
+    mesh.registry().services().map(|(_, it)| it.policy.head_max_bytes as usize).max().unwrap_or(0)
+}
+
+/// The running service. Only tests know it by its type.
+pub struct MeshService {
     director: Traced,
     proxy: Proxy<Traced>,
+    /// The settings of the proxy, for those of the shards.
+    settings: letters::Settings,
+    /// The shards on workers, from processor 1 on.
+    shards: Vec<sharding::Member>,
     budget: Budget,
     callees: callees::Callees,
     resolver: dns::Resolver,
@@ -119,14 +133,19 @@ impl MeshService {
             memory_bytes: budget.limit_bytes,
             via: format!("coterie-{id}"),
         });
-        proxy.set_date(start.wall_ms.saturating_mul(1_000_000));
+        let origin_unix_nanos = start.wall_ms.saturating_mul(1_000_000);
+        proxy.set_date(origin_unix_nanos);
+        let mut mesh = ServiceMesh::new(locality, seed, entropy, Instant::ORIGIN);
+        mesh.add_shards(start.shards);
         MeshService {
             director: Traced::new(
-                ServiceMesh::new(locality, seed, entropy, Instant::ORIGIN),
-                outside::Outside::new(start),
+                mesh,
+                outside::Outside::new(start.resolvers, entropy),
                 probe.clone(),
             ),
             proxy,
+            settings: letters::Settings { origin_unix_nanos, ..Default::default() },
+            shards: (0..start.shards).map(|_| sharding::Member::default()).collect(),
             budget,
             callees: callees::Callees::default(),
             resolver: dns::Resolver::new(start.resolvers, entropy),
@@ -139,7 +158,7 @@ impl MeshService {
             calls: BTreeSet::new(),
             queries: Queries::default(),
             ports: Vec::new(),
-            is_dirty: false,
+            is_dirty: start.shards > 0,
             has_relayed: false,
             is_relay_due: false,
             due: None,
@@ -149,6 +168,12 @@ impl MeshService {
             invalid_messages: 0,
             effects: VecDeque::new(),
         }
+    }
+
+    /// See [`ServiceMesh::ignore_shards_in_removals`].
+    #[cfg(feature = "mutants")]
+    pub fn ignore_shards_in_removals(&mut self) {
+        self.director.mesh.ignore_shards_in_removals();
     }
 
     fn mesh(&self) -> &ServiceMesh {
@@ -204,9 +229,7 @@ impl MeshService {
             self.synchronized_at = self.director.probe.get().now();
         }
         self.follow_ports();
-        let largest =
-            self.mesh().registry().services().map(|(_, it)| it.policy.head_max_bytes).max();
-        self.proxy.set_head_max_bytes(largest.unwrap_or(0) as usize);
+        self.proxy.set_head_max_bytes(head_max_bytes(self.mesh()));
         self.finish_resolved();
         self.borrow_memory();
         self.queries.wake_watches(self.director.mesh.registry());
@@ -253,7 +276,10 @@ impl MeshService {
             self.freshness = Freshness::Fresh;
         }
         if self.has_relayed
-            || !(self.proxy.has_work() || self.is_relay_due || self.is_outside_due(now))
+            || !(self.proxy.has_work()
+                || self.is_relay_due
+                || self.is_outside_due(now)
+                || self.are_detours_due(now))
         {
             return None;
         }
@@ -277,7 +303,8 @@ impl MeshService {
 
     fn proxy_timeout(&self, now: Instant) -> Option<Instant> {
         let due = if self.proxy.has_work() { Some(now) } else { self.proxy.poll_timeout() };
-        Instant::earliest([due, self.zone.poll_timeout(), self.director.outside.poll_timeout()])
+        let outside = self.director.outside.poll_timeout();
+        Instant::earliest([due, self.zone.poll_timeout(), outside, self.detours_timeout()])
             .filter(|_| self.freshness.may_relay())
     }
 
@@ -295,12 +322,14 @@ impl MeshService {
             .effects
             .pop_front()
             .or_else(|| self.poll_relay(now))
-            .or_else(|| self.poll_zone(now));
+            .or_else(|| self.poll_zone(now))
+            .or_else(|| if self.shards.is_empty() { None } else { self.poll_orders() });
         if effect.is_none() {
             let timeouts = [
                 self.mesh().poll_timeout(),
                 self.queries.poll_timeout(),
                 self.proxy_timeout(now),
+                self.orders_timeout(now),
                 self.resolver.poll_timeout(),
                 self.director.outside.names.resolver.poll_timeout(),
             ];
@@ -350,12 +379,17 @@ impl Service for MeshService {
                 self.director.outside.names.resolver.reseed(!entropy);
                 self.mesh_mut().reseed(entropy);
             }
-            Event::Date(origin) => self.proxy.set_date(origin),
+            Event::Date(origin) => {
+                self.settings.origin_unix_nanos = origin;
+                self.is_dirty |= !self.shards.is_empty();
+                self.proxy.set_date(origin);
+            }
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::RoundTrip(round_trip) => self.mesh_mut().set_round_trip(round_trip),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
             Event::Secrets(SecretsEvent::State(state)) => self.follow_front_door(&state.additions),
             Event::Network(event) => self.handle_network(event, now),
+            Event::Shards(processor, letter) => self.handle_letter(processor, letter, now),
             _ => {}
         }
     }
@@ -425,6 +459,7 @@ impl Service for MeshService {
         }
         self.mesh().check_invariants();
         self.proxy.check_invariants();
+        self.shards.iter().for_each(|it| it.detours.check_invariants());
     }
 }
 

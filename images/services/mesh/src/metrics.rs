@@ -151,7 +151,7 @@ const OF_INSTANCES: [Metric<OfInstance>; 5] = [
 
 pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
     let mesh = service.mesh();
-    let proxy = service.proxy.status();
+    let proxy = service.proxy_status();
     page.gauge(
         "coterie_mesh_version",
         "Version of the table by which requests are routed.",
@@ -162,6 +162,9 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
         "Requests that were routed.",
         mesh.counters().requests,
     );
+    let help = "Those that the proxy on each processor has routed.";
+    page.metric("coterie_mesh_processor_requests_total", "counter", help)
+        .by("processor", service.requests_by_processor().into_iter().enumerate());
     page.metric("coterie_mesh_failures_total", "counter", "Requests that have failed.")
         .by("failure", Failure::ALL.iter().map(|it| it.name()).zip(service.failures()));
     page.metric("coterie_mesh_connections", "gauge", "Connections of the proxy.");

@@ -1,5 +1,6 @@
 //! The node's TCP connections as the proxy's network.
 
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use proxy::{Network, Origin, Termination, Wire};
@@ -15,6 +16,8 @@ const _: () =
 pub(super) struct Tcp<'a> {
     pub(super) streams: &'a mut dyn Streams,
     pub(super) callees: &'a Callees,
+    /// In a shard, gets the local connections whose TLS is left to the first processor.
+    pub(super) detoured: Option<&'a mut Vec<(StreamId, proxy::Callee, Wire)>>,
 }
 
 pub(super) fn proxy_id(id: StreamId) -> proxy::StreamId {
@@ -39,7 +42,11 @@ impl Network for Tcp<'_> {
         wire: Wire,
     ) -> Option<proxy::StreamId> {
         let protocols: &[_] = if wire == Wire::Http2 { &["h2"] } else { &[] };
-        self.streams.connect_encrypted(to, self.callees.get(callee)?, protocols).map(proxy_id)
+        let id = self.streams.connect_encrypted(to, self.callees.get(callee)?, protocols)?;
+        if let Some(detoured) = self.detoured.as_mut().filter(|_| id.is_local()) {
+            detoured.push((id, callee, wire));
+        }
+        Some(proxy_id(id))
     }
 
     fn accept_encrypted(&mut self, id: proxy::StreamId, hello: &[u8], termination: &Termination) {

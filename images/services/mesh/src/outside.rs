@@ -9,10 +9,11 @@ mod relay;
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddrV4;
 
 use base::{Duration, Host, Instant, Name};
 use proxy::{Admission, Failure};
-use service::{ServiceError, Start, StreamId, Streams};
+use service::{ServiceError, StreamId, Streams};
 
 pub(super) use names::Names;
 use relay::Relay;
@@ -79,10 +80,10 @@ pub(super) struct Outside {
 }
 
 impl Outside {
-    pub(super) fn new(start: &Start<'_>) -> Outside {
+    pub(super) fn new(resolvers: &[SocketAddrV4], entropy: u128) -> Outside {
         Outside {
             calls: Vec::new(),
-            names: Names::new(start),
+            names: Names::new(resolvers, entropy),
             next: 0,
             due: None,
             refused_total: 0,

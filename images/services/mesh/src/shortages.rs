@@ -14,6 +14,7 @@ use super::{MeshService, SECOND};
 const SHOWN_FOR: Duration = Duration::from_secs(60);
 /// Beyond so many shortages, the oldest is forgotten.
 const KEPT_MAX: usize = 64;
+const RAISE: &str = "raise this setting of the service";
 
 pub(super) struct Shortage {
     /// `None` for the whole node.
@@ -25,28 +26,41 @@ pub(super) struct Shortage {
 impl MeshService {
     #[inline]
     pub(super) fn collect_shortages(&mut self, now: Instant) {
-        const RAISE: &str = "raise this setting of the service";
         while let Some(proxy::Shortage { resource, tenant }) = self.proxy.poll_shortage() {
-            let advice = match resource {
-                Resource::Streams => RAISE,
-                _ => "spread the clients over more nodes, or give nodes more memory",
-            };
-            self.note_shortage(tenant, resource.name(), advice, now);
+            self.note_proxy_shortage(self.name_of(tenant), resource, now);
         }
         while let Some(tenant) = self.director.mesh.poll_full() {
-            self.note_shortage(tenant, "requests_max", RAISE, now);
+            self.note_shortage(self.name_of(tenant), "requests_max", RAISE, now);
         }
+    }
+
+    #[cold]
+    fn name_of(&self, tenant: Tenant) -> Option<Name> {
+        self.mesh().host_of(tenant).map(|host| host.name.clone())
+    }
+
+    #[cold]
+    pub(super) fn note_proxy_shortage(
+        &mut self,
+        service: Option<Name>,
+        resource: Resource,
+        now: Instant,
+    ) {
+        let advice = match resource {
+            Resource::Streams => RAISE,
+            _ => "spread the clients over more nodes, or give nodes more memory",
+        };
+        self.note_shortage(service, resource.name(), advice, now);
     }
 
     #[cold]
     fn note_shortage(
         &mut self,
-        tenant: Tenant,
+        service: Option<Name>,
         resource: &'static str,
         advice: &str,
         now: Instant,
     ) {
-        let service = self.mesh().host_of(tenant).map(|host| host.name.clone());
         let all = &mut self.shortages;
         match all.iter().position(|it| it.service == service && it.resource == resource) {
             Some(index) if now < all[index].at + SECOND => return,

@@ -1,6 +1,7 @@
 //! Makes a span of each request through the mesh, with a child for each try, and passes the context on.
 
 mod describing;
+mod handover;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -24,7 +25,8 @@ use trace::{
 };
 
 use crate::outside::Outside;
-use describing::{Decisions, Protocol, RequestSpans, TARGET, Try};
+use describing::{Decisions, Protocol, RequestSpans, Source, TARGET, Try};
+pub(super) use handover::{Handover, Samplers};
 
 /// So many host names have an operation of their own, with its sampling rate and its histogram. The tracer
 /// has few, and other services need some.
@@ -45,6 +47,16 @@ struct SharedOperations {
     tries: OperationId,
 }
 
+impl SharedOperations {
+    #[inline]
+    fn get(known: &mut Option<SharedOperations>, tracer: &mut Tracer) -> SharedOperations {
+        *known.get_or_insert_with(|| SharedOperations {
+            other_hosts: tracer.operation("mesh", REQUEST),
+            tries: tracer.operation("mesh.try", TRY),
+        })
+    }
+}
+
 /// The mesh, the tracing of its requests, and the calls that leave it.
 pub(super) struct Traced {
     pub(super) mesh: ServiceMesh,
@@ -55,6 +67,8 @@ pub(super) struct Traced {
     shared: Option<SharedOperations>,
     /// For connections to containers, until the proxy's turn is over.
     labels: Vec<(StreamId, Label)>,
+    /// In a shard, the requests whose spans the first processor has yet to end.
+    handover: Option<Handover>,
 }
 
 pub(super) struct Request {
@@ -73,7 +87,15 @@ pub(super) struct Attempt {
 
 impl Traced {
     pub(super) fn new(mesh: ServiceMesh, outside: Outside, probe: Probe) -> Traced {
-        Traced { mesh, outside, probe, operations: Vec::new(), shared: None, labels: Vec::new() }
+        Traced {
+            mesh,
+            outside,
+            probe,
+            operations: Vec::new(),
+            shared: None,
+            labels: Vec::new(),
+            handover: None,
+        }
     }
 
     pub(super) fn untraced(inner: mesh::Request) -> Request {
@@ -131,11 +153,7 @@ impl Traced {
         let proxy::Client { address: client, ref entrance, .. } = *client;
         let telemetry = &mut *self.probe.get();
         let tracer = &mut telemetry.tracer;
-        let SharedOperations { other_hosts, .. } =
-            *self.shared.get_or_insert_with(|| SharedOperations {
-                other_hosts: tracer.operation("mesh", REQUEST),
-                tries: tracer.operation("mesh.try", TRY),
-            });
+        let SharedOperations { other_hosts, .. } = SharedOperations::get(&mut self.shared, tracer);
         let name = self.mesh.name_of(request);
         let operation = name
             .and_then(|name| operation_of(&mut self.operations, name, tracer))
@@ -152,6 +170,7 @@ impl Traced {
         let of_program = if let Entrance::Program(it) = entrance { parent_of(it) } else { None };
         let parent = incoming.as_ref().and_then(|it| it.parent.as_ref()).or(of_program.as_deref());
         let mut span = tracer.open(operation, parent, now);
+        let is_requested = parent.is_some_and(SpanContext::is_sampled);
         span.is_shared |= of_program.is_some();
         asked.push(if head.target == asked.get(TARGET) { "" } else { &head.target });
         if span.context.is_sampled() {
@@ -167,7 +186,9 @@ impl Traced {
             telemetry.count_rejected(incoming.rejected);
             pass_context_on(&mut head.fields, &incoming, &span.context);
         }
-        RequestSpans::new(span, Protocol::of(head), asked, client)
+        let mut spans = RequestSpans::new(span, Protocol::of(head), asked, client);
+        spans.is_requested = is_requested;
+        spans
     }
 
     /// Ends the spans of a request. Those of a plain byte stream, which may last for days, end at its start.
@@ -175,7 +196,10 @@ impl Traced {
         if let (Some(mut spans), Some(SharedOperations { tries, .. })) =
             (request.spans.take(), self.shared)
         {
-            let decisions = Decisions { mesh: &self.mesh, request: &request.inner };
+            if self.handover.is_some() {
+                return self.hand_over(spans, &request.inner, outcome, now);
+            }
+            let decisions = Decisions { mesh: &self.mesh, source: Source::Request(&request.inner) };
             spans.end(outcome, tries, decisions, &mut self.probe.get(), now);
         }
     }

@@ -4,9 +4,15 @@ use base::Instant;
 use service::{NetworkEvent, Outcome, StreamId};
 
 use super::MeshService;
+use super::detours::Detours;
 use super::network::{Tcp, proxy_id};
 
 impl MeshService {
+    #[inline]
+    pub(super) fn are_detours_due(&self, now: Instant) -> bool {
+        self.detours_timeout().is_some_and(|due| due <= now)
+    }
+
     #[inline]
     pub(super) fn is_outside_due(&self, now: Instant) -> bool {
         self.director.outside.poll_timeout().is_some_and(|due| due <= now)
@@ -43,21 +49,26 @@ impl MeshService {
             NetworkEvent::Ready(mut stream) => {
                 stream.dismiss_news();
                 self.director.outside.handle_ready(stream.id());
+                self.tell_detours(stream.id(), Detours::handle_ready);
                 self.proxy_mut().handle_ready(proxy_id(stream.id()));
             }
             NetworkEvent::Closed(id) => {
                 self.director.outside.handle_closed(id);
+                self.tell_detours(id, Detours::handle_closed);
                 self.proxy_mut().handle_closed(proxy_id(id));
             }
             NetworkEvent::Relay(streams) => {
                 self.callees.update(self.director.mesh.registry());
                 self.proxy.work(
-                    &mut Tcp { streams, callees: &self.callees },
+                    &mut Tcp { streams, callees: &self.callees, detoured: None },
                     &mut self.director,
                     now,
                 );
                 if self.is_outside_due(now) {
                     self.director.outside.work(streams, now);
+                }
+                if self.are_detours_due(now) {
+                    self.work_on_detours(streams, now);
                 }
                 self.is_dirty = true;
                 self.has_relayed = true;
@@ -75,6 +86,10 @@ impl MeshService {
     pub(super) fn handle_opened(&mut self, id: StreamId, outcome: &Outcome) {
         let error = if let Outcome::Failed(error) = outcome { Some(error) } else { None };
         self.director.outside.handle_opened(id, error);
+        self.tell_detours(
+            id,
+            if error.is_none() { Detours::handle_connected } else { Detours::handle_closed },
+        );
         match error {
             None => self.proxy_mut().handle_connected(proxy_id(id)),
             Some(_) => self.proxy_mut().handle_closed(proxy_id(id)),

@@ -52,7 +52,7 @@ pub(super) fn word(tree: serde_json::Value) -> Value {
 
 pub(super) fn status(service: &MeshService, now: Instant) -> Record {
     let mesh = service.mesh();
-    let proxy = service.proxy.status();
+    let proxy = service.proxy_status();
     let registry = mesh.registry();
     let counters = mesh.counters();
     let locality = mesh.locality();
@@ -65,7 +65,7 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
     for (name, Usage { requests, waiting, bytes }) in service.usage() {
         usage.push([Value::text(name), requests.into(), waiting.into(), bytes.into()]);
     }
-    Record::default()
+    let status = Record::default()
         .with("version", mesh.version())
         .with("version_age_ms", (mesh.version() > 0).then_some(age.as_millis()))
         .with("region", locality.region.as_ref().map(Value::text))
@@ -80,7 +80,7 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
         .with("instance_connections", proxy.instance_connections)
         .with("idle_connections", proxy.idle_connections)
         .with("buffer_bytes", proxy.used_bytes)
-        .with("buffer_bytes_max", service.budget.limit_bytes)
+        .with("buffer_bytes_max", service.limit_bytes())
         .with("in_progress", mesh.in_progress().1)
         .with("requests", counters.requests)
         .with("mirrored", counters.mirrored)
@@ -90,22 +90,21 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
         .with("invalid_messages", service.invalid_messages)
         .with("failures", failures)
         .with("usage", usage)
-        .with("exhausted", service.list_shortages(None, now))
+        .with("exhausted", service.list_shortages(None, now));
+    if service.shards.is_empty() { status } else { status.with("shards", service.list_shards()) }
 }
 
 impl MeshService {
     /// The services that have a part of the proxy now.
     pub(super) fn usage(&self) -> Vec<(&Name, Usage)> {
-        let usage = |name: &Name| Some(self.proxy.usage(self.mesh().tenant_of(name.as_str())?));
-        let all =
-            self.mesh().registry().services().filter_map(|(name, _)| Some((name, usage(name)?)));
+        let all = self.mesh().registry().services().map(|(name, _)| (name, self.usage_of(name)));
         all.filter(|(_, usage)| *usage != Usage::default()).collect()
     }
 
     /// The failed requests in the order of [`Failure::ALL`], with those that were never routed.
     pub(super) fn failures(&self) -> [u64; Failure::ALL.len()] {
         let mut failures = self.mesh().counters().failures;
-        let proxy = self.proxy.status();
+        let proxy = self.proxy_status();
         failures[Failure::BadRequest as usize] += proxy.invalid_total;
         failures[Failure::Overloaded as usize] += proxy.overloaded_total;
         failures[Failure::Loop as usize] += proxy.loops_total;

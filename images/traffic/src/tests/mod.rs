@@ -186,7 +186,7 @@ fn flows_are_listed_in_the_order_that_is_asked_for() {
         }
     }
     let listed = |count, order| {
-        let shown = json(views::flows(&traffic, count, order, NOW.as_nanos()));
+        let shown = json(views::flows(&traffic, &[], count, order, NOW.as_nanos()));
         let rows = shown["flows"].as_array().expect("rows").clone();
         let last = |row: &serde_json::Value| {
             row["destination"].as_str().expect("an address")[8..9].parse::<u16>().expect("a node")
@@ -231,7 +231,7 @@ fn frames_for_others_are_dropped_and_flows_are_known_with_what_their_answers_too
         later,
     );
     assert!(second.poll_transmit(later).is_some());
-    let shown = json(views::flows(&second, 32, FlowOrder::Recent, later.as_nanos()));
+    let shown = json(views::flows(&second, &[], 32, FlowOrder::Recent, later.as_nanos()));
     assert_eq!((shown["active"].as_u64(), shown["new"].as_u64()), (Some(2), Some(2)));
     let asked = &shown["flows"][1];
     assert_eq!(asked["source"], "10.77.0.1:7077");
@@ -250,11 +250,16 @@ fn what_nics_tell_is_shown_with_its_rates() {
         ..NetStatistics::default()
     };
     let report = |frames| NicReport { statistics: statistics(frames), ..NicReport::default() };
-    traffic.handle_nic(Nic::Cluster, report(0), NOW);
+    traffic.handle_nic(Nic::Cluster, report(0), Default::default(), NOW);
     let half = NOW + Duration::from_millis(500);
-    traffic.handle_nic(Nic::Cluster, report(500_000), half);
+    traffic.handle_nic(Nic::Cluster, report(500_000), Default::default(), half);
     // Too early to update the rates, but the counters are updated.
-    traffic.handle_nic(Nic::Cluster, report(500_001), half + Duration::from_millis(1));
+    traffic.handle_nic(
+        Nic::Cluster,
+        report(500_001),
+        Default::default(),
+        half + Duration::from_millis(1),
+    );
     traffic.handle_iteration(4, Duration::from_micros(4));
     traffic.handle_iteration(0, Duration::from_micros(4));
 

@@ -31,12 +31,11 @@ pub(super) fn qemu() -> Finding {
 
 /// Judges a text such as `QEMU emulator version 7.2.19 (Debian 1:7.2+dfsg-7)`.
 fn judge_version(text: &str) -> Finding {
-    let version = text.split_whitespace().skip_while(|word| *word != "version").nth(1);
-    let version = version.unwrap_or_default();
-    let mut numbers = version.split('.').map(|number| number.parse().ok());
-    match numbers.next().flatten().zip(numbers.next().flatten()) {
-        Some(found) if found >= VERSION_MIN => Finding::new(Status::Ok, format!("QEMU {version}")),
-        Some(_) => {
+    match launcher::host::accel::parse_qemu_version(text) {
+        Some((version, found)) if found >= VERSION_MIN => {
+            Finding::new(Status::Ok, format!("QEMU {version}"))
+        }
+        Some((version, _)) => {
             let (major, minor) = VERSION_MIN;
             let detail = format!("QEMU {version} is too old; {major}.{minor} or later is needed");
             Finding::new(Status::Error, detail).with_fix(install_qemu())

@@ -250,6 +250,9 @@ impl Plan<'_> {
         words.extend((options.reads == Some(Reads::Lease)).then(|| "coterie.reads=lease".into()));
         words.extend(options.dns.and_then(|it| it.0).map(|server| format!("coterie.dns={server}")));
         words.extend(options.ring_size.map(|size| format!("coterie.ring={size}")));
+        words.extend(
+            options.shards.filter(|it| *it > 1).map(|count| format!("coterie.shards={count}")),
+        );
         let appended = append::of_node(options.append.as_deref().unwrap_or_default(), id);
         if is_founder && !appended.contains(FOUNDING) && self.image_has_setting(FOUNDING)? {
             words.push(format!("{FOUNDING}=command"));

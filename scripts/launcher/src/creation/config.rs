@@ -88,6 +88,10 @@ pub(super) fn cpus<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D:
     checked(from, options::check_cpus)
 }
 
+pub(super) fn shards<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
+    checked(from, options::check_shards)
+}
+
 pub(super) fn memory_mib<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     checked(from, options::check_memory)
 }
@@ -171,6 +175,7 @@ mod tests {
             ("memory = 31", 1, "32 to 32768 MiB"),
             ("port-base = 80", 1, "1024 to 59999"),
             ("cpus = 0", 1, "1 to 64 processors"),
+            ("shards = 17", 1, "1 to 16 shards"),
             ("cpus = 65", 1, "1 to 64 processors"),
             ("ring-size = 0", 1, "a power of two up to 1024"),
             ("ring-size = 1000", 1, "a power of two up to 1024"),

@@ -84,7 +84,9 @@ pub fn reconfigure(
     let is_packed = options.is_packed.unwrap_or(known.is_packed);
     let is_packed = check_packed(is_packed, known.net).map_err(anyhow::Error::msg)?;
     let append = options.append.clone().unwrap_or_else(|| known.append.clone());
+    let cpus = options.cpus.unwrap_or(known.cpus);
     Ok(Description {
+        shards: check_shards(options.shards.unwrap_or(known.shards), cpus, &image)?,
         ledger_members: ledger_members(folder, options, Some(known.ledger_members), &image)?,
         http: token::check_http(options.http.unwrap_or(known.http), &image)?,
         clients: options.clients.unwrap_or(known.clients),
@@ -92,7 +94,7 @@ pub fn reconfigure(
         image,
         machine,
         accel,
-        cpus: options.cpus.unwrap_or(known.cpus),
+        cpus,
         memory_mib,
         disk_mib,
         port_base,
@@ -207,6 +209,7 @@ fn describe(folder: &Folder, options: &Options) -> anyhow::Result<Description> {
     let name = folder.name().to_owned();
     let description = Description {
         ledger_members: ledger_members(folder, options, None, &image)?,
+        shards: check_shards(options.shards.unwrap_or(1), options.cpus.unwrap_or(1), &image)?,
         invited: BTreeSet::new(),
         links: link_keys::links_of(&image),
         http: token::check_http(options.http.unwrap_or_default(), &image)?,
@@ -241,6 +244,19 @@ fn describe(folder: &Folder, options: &Options) -> anyhow::Result<Description> {
         disk_dir: options.disk_dir.clone(),
     };
     options.configure_tracing(description)
+}
+
+/// Checks that the nodes can have so many shards.
+fn check_shards(shards: u16, cpus: u16, image: &Path) -> anyhow::Result<u16> {
+    anyhow::ensure!(
+        shards <= cpus,
+        "each shard needs a processor: add '--cpus {shards}', or use '--shards {cpus}'"
+    );
+    anyhow::ensure!(
+        shards == 1 || image::knows_setting(image, "coterie.shards"),
+        "the image is too old for --shards; upgrade the cluster first"
+    );
+    Ok(shards)
 }
 
 fn ledger_members(

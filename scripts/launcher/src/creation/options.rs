@@ -50,6 +50,10 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = number(check_cpus))]
     #[serde(deserialize_with = "config::cpus")]
     pub cpus: Option<u16>,
+    /// How many of them share the connections of the mesh, up to 16 (default 1)
+    #[arg(long, value_name = "N", value_parser = number(check_shards))]
+    #[serde(deserialize_with = "config::shards")]
+    pub shards: Option<u16>,
     /// Memory of each node, such as 128 or 1Gi (default: 256 for up to 8 local nodes, else 64)
     #[arg(long = "memory", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
@@ -162,6 +166,7 @@ impl Options {
             machine: self.machine.or(others.machine),
             accel: self.accel.or(others.accel),
             cpus: self.cpus.or(others.cpus),
+            shards: self.shards.or(others.shards),
             memory_mib: self.memory_mib.or(others.memory_mib),
             disk_mib: self.disk_mib.or(others.disk_mib),
             port_base: self.port_base.or(others.port_base),
@@ -188,6 +193,7 @@ impl Options {
 pub fn check(options: &Options) -> Result<(), String> {
     options.nodes.map(check_nodes).transpose()?;
     options.cpus.map(check_cpus).transpose()?;
+    options.shards.map(check_shards).transpose()?;
     options.memory_mib.map(check_memory).transpose()?;
     options.disk_mib.map(check_disk).transpose()?;
     options.port_base.map(check_port_base).transpose()?;
@@ -209,6 +215,12 @@ pub fn check_nodes(nodes: u16) -> Result<u16, String> {
 pub(crate) fn check_cpus(cpus: u16) -> Result<u16, String> {
     let most = limits::PROCESSORS_MAX as u16;
     within(cpus, 1..=most, || format!("a node can have 1 to {most} processors"))
+}
+
+/// Checks the number of shards.
+pub(crate) fn check_shards(shards: u16) -> Result<u16, String> {
+    let most = limits::SHARDS_MAX as u16;
+    within(shards, 1..=most, || format!("a node can have 1 to {most} shards"))
 }
 
 /// Checks the memory size.

@@ -33,6 +33,20 @@ pub fn install_qemu() -> String {
     script::as_root(found.unwrap_or(&INSTALLERS[0]).1)
 }
 
+/// The version in a text such as `QEMU emulator version 7.2.19 (Debian 1:7.2+dfsg-7)`, and its first two
+/// numbers.
+pub fn parse_qemu_version(text: &str) -> Option<(&str, (u32, u32))> {
+    let version = text.split_whitespace().skip_while(|word| *word != "version").nth(1)?;
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    Some((version, (numbers.next()??, numbers.next()??)))
+}
+
+/// The first two numbers of the installed version, if QEMU tells them.
+pub(crate) fn qemu_version() -> Option<(u32, u32)> {
+    let output = Command::new(QEMU).arg("--version").output().ok()?;
+    Some(parse_qemu_version(&String::from_utf8_lossy(&output.stdout))?.1)
+}
+
 /// Checks that QEMU is on the path, without the time that it takes to start it.
 ///
 /// # Errors

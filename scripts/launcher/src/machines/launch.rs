@@ -49,8 +49,8 @@ pub fn start_node(cluster: &Local, node: u16) -> anyhow::Result<Started> {
     optional::claim(cluster, node)?;
     etcd_ports::claim(cluster, node, &running)?;
     supervisor::reload(cluster, Some(node))?;
-    let tap = network::tap(cluster, node)?;
-    if let Some(tap) = &tap {
+    let taps = network::taps(cluster, node, machine::queue_pairs(&cluster.description).into())?;
+    for tap in &taps {
         // QEMU inherits it.
         fcntl(tap, FcntlArg::F_SETFD(FdFlag::empty()))?;
     }
@@ -58,10 +58,10 @@ pub fn start_node(cluster: &Local, node: u16) -> anyhow::Result<Started> {
     let is_there = |other: &u16| running.contains_key(&Role::Node(*other));
     let others = || cluster.nodes().filter(|other| *other != node);
     let contact = others().find(is_there).or_else(|| others().next());
-    let tap_number = tap.as_ref().map(AsRawFd::as_raw_fd);
+    let tap_numbers = Vec::from_iter(taps.iter().map(AsRawFd::as_raw_fd));
     token::ensure(cluster.folder.path())?;
     link_keys::ensure(cluster.folder.path(), &cluster.description, node)?;
-    let mut command = machine::command(cluster, node, tap_number, format, contact);
+    let mut command = machine::command(cluster, node, &tap_numbers, format, contact);
     serial_log::record_start(cluster, node)?;
     booted::record(cluster, node);
     upgrade_record::remove_unused_images(configured);

@@ -27,6 +27,9 @@ pub const COUNT_INSTRUCTIONS: [&str; 4] =
 /// The cache for translated code, in MiB: enough for a small image.
 const TRANSLATION_CACHE_MIB: u32 = 32;
 
+/// The oldest version of QEMU that is known not to [crash](crashes_with_messages).
+const QEMU_WITH_MESSAGES: (u32, u32) = (10, 0);
+
 /// The smallest ring size that QEMU's NIC supports.
 pub const RING_SIZE_MIN_QEMU: u16 = 256;
 
@@ -35,12 +38,12 @@ fn quoted(path: &Path) -> String {
     path.to_string_lossy().replace(',', ",,")
 }
 
-/// The command that starts a node's machine in the cluster's folder. `tap` is an open TAP device for
-/// [`Net::Bridge`]; `contact` is the member that a joining node asks.
+/// The command that starts a node's machine in the cluster's folder. `taps` are the open queues of a TAP device
+/// for [`Net::Bridge`]; `contact` is the member that a joining node asks.
 pub fn command(
     cluster: &Local,
     node: u16,
-    tap: Option<i32>,
+    taps: &[i32],
     format: Format,
     contact: Option<u16>,
 ) -> Command {
@@ -56,7 +59,7 @@ pub fn command(
         board(description, &cluster.image(), Ram::Shared),
         serial_port(node, layout::serial_log(node).as_seen_inside()),
         boot(description, node, &format!("coterie.wall_ms={launched_ms} {settings}")),
-        cluster_nic(cluster, node, tap),
+        cluster_nic(cluster, node, taps),
         client_nic(cluster, node),
         drive(description, node),
         entropy(description),
@@ -201,14 +204,21 @@ pub fn settings(cluster: &Local, node: u16, format: Format, contact: Option<u16>
         limits::RING_SIZE => String::new(),
         size => format!("coterie.ring={size} "),
     };
+    // After a rollback, the image may be too old for it.
+    let shards = match description.shards {
+        count @ 2.. if image::knows_setting(&cluster.image(), "coterie.shards") => {
+            format!("coterie.shards={count} ")
+        }
+        _ => String::new(),
+    };
     let path = match description.net {
         Net::Switch | Net::Ovs => "dpdk",
         Net::Socket => "userspace",
         Net::Bridge => "kernel",
     };
     format!(
-        "coterie.id={node} coterie.cluster={} {beginning} {format}{reads}{services}{ring}coterie.path={path} \
-         {}{}",
+        "coterie.id={node} coterie.cluster={} {beginning} {format}{reads}{services}{ring}{shards}\
+         coterie.path={path} {}{}",
         description.id,
         tracing::settings(description)
             + &token::settings(cluster)
@@ -237,7 +247,7 @@ pub fn nic(description: &Description, netdev: &str, network: u8, node: u16) -> [
     device(description, "virtio-net", &options, NO_ROM)
 }
 
-fn cluster_nic(cluster: &Local, node: u16, tap: Option<i32>) -> Vec<String> {
+fn cluster_nic(cluster: &Local, node: u16, taps: &[i32]) -> Vec<String> {
     let description = &cluster.description;
     // A machine that listens can be connected to a restarted switch.
     let (socket, server, wait) = match description.net {
@@ -245,20 +255,22 @@ fn cluster_nic(cluster: &Local, node: u16, tap: Option<i32>) -> Vec<String> {
         _ if network::switch::is_legacy(cluster) => (layout::port_socket(node), "off", ""),
         _ => (layout::nic_socket(node), "on", ",wait=off"),
     };
+    let pairs = queue_pairs(description);
     let mut words = match description.net {
         Net::Switch | Net::Ovs => vec![
             "-chardev".into(),
             format!("socket,id=cluster-port,path={socket},server={server}{wait}"),
             "-netdev".into(),
-            "vhost-user,id=cluster,chardev=cluster-port".into(),
+            format!("vhost-user,id=cluster,chardev=cluster-port,queues={pairs}"),
         ],
         Net::Socket => vec![
             "-netdev".into(),
             format!("stream,id=cluster,server={server},addr.type=unix,addr.path={socket}"),
         ],
         Net::Bridge => {
-            let fd = tap.map_or_else(String::new, |fd| fd.to_string());
-            vec!["-netdev".into(), format!("tap,id=cluster,fd={fd},vhost=off")]
+            let all = Vec::from_iter(taps.iter().map(i32::to_string)).join(":");
+            let name = if pairs > 1 { "fds" } else { "fd" };
+            vec!["-netdev".into(), format!("tap,id=cluster,{name}={all},vhost=off")]
         }
     };
     let [option, mut device] = nic(description, "cluster", network::CLUSTER, node);
@@ -266,15 +278,36 @@ fn cluster_nic(cluster: &Local, node: u16, tap: Option<i32>) -> Vec<String> {
     // at most the size in its settings.
     let size = description.ring_size.max(RING_SIZE_MIN_QEMU);
     device.push_str(&format!(",rx_queue_size={size},tx_queue_size={size}"));
-    let net = description.net;
-    let machine = description.machine;
-    if net.shares_memory() && (description.accel, machine) == (Accel::Tcg, Machine::Q35) {
-        // Without KVM, QEMU 7.2 crashes when a guest unmasks an MSI-X vector of a vhost-user device, so the
-        // NIC uses a legacy interrupt.
+    if pairs > 1 {
+        // Only QEMU's own backend has RSS. Our switch sends a flow to the pair that answers it.
+        let rss = if description.net == Net::Bridge { ",rss=on" } else { "" };
+        device.push_str(&format!(",mq=on,vectors={}{rss}", 2 * pairs + 2));
+    } else if description.machine == Machine::Q35 && crashes_with_messages(description) {
         device.push_str(",vectors=0");
     }
     words.extend([option, device]);
     words
+}
+
+/// Without KVM, QEMU 7.2 crashes when a guest unmasks an MSI-X vector of a vhost-user device. So such a NIC
+/// uses a legacy interrupt, unless it has shards and QEMU is known to work.
+fn crashes_with_messages(description: &Description) -> bool {
+    description.net.shares_memory() && description.accel == Accel::Tcg
+}
+
+/// The queue pairs of a node's NIC. With only one, the first processor passes the frames on to the shards.
+pub fn queue_pairs(description: &Description) -> u16 {
+    let wanted = description.queue_pairs();
+    let is_possible = wanted > 1
+        && description.machine == Machine::Q35
+        && match description.net {
+            Net::Switch => usize::from(wanted) <= vswitch::PAIRS_MAX,
+            Net::Bridge => true,
+            Net::Socket | Net::Ovs => false,
+        }
+        && (!crashes_with_messages(description)
+            || accel::qemu_version() >= Some(QEMU_WITH_MESSAGES));
+    if is_possible { wanted } else { 1 }
 }
 
 /// The NIC on QEMU's user network, which blocks outgoing connections. With the gateway it stays idle.

@@ -17,8 +17,8 @@ pub(super) fn start(cluster: &Local) -> anyhow::Result<()> {
     Bridge::make(&namespace::name(cluster)).map(drop)
 }
 
-pub(super) fn tap(cluster: &Local, node: u16) -> anyhow::Result<OwnedFd> {
-    Bridge(namespace::name(cluster)).tap(&format!("node{node}"))
+pub(super) fn taps(cluster: &Local, node: u16, queues: usize) -> anyhow::Result<Vec<OwnedFd>> {
+    Bridge(namespace::name(cluster)).taps(&format!("node{node}"), queues)
 }
 
 pub(super) fn gateway_port(cluster: &Local) -> anyhow::Result<File> {

@@ -103,14 +103,14 @@ pub fn stop(cluster: &Local) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An open TAP device for a node, if the cluster uses a bridge.
+/// The open queues of a TAP device for a node, if the cluster uses a bridge.
 ///
 /// # Errors
 /// If it cannot be created.
-pub fn tap(cluster: &Local, node: u16) -> anyhow::Result<Option<OwnedFd>> {
+pub fn taps(cluster: &Local, node: u16, queues: usize) -> anyhow::Result<Vec<OwnedFd>> {
     match cluster.description.net {
-        Net::Bridge => bridge::tap(cluster, node).map(Some),
-        Net::Switch | Net::Socket | Net::Ovs => Ok(None),
+        Net::Bridge => bridge::taps(cluster, node, queues),
+        Net::Switch | Net::Socket | Net::Ovs => Ok(Vec::new()),
     }
 }
 

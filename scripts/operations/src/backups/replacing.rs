@@ -101,6 +101,7 @@ fn options_of_host(cluster: &Local, replaces_old: bool) -> Options {
         clients: Some(old.clients),
         machine: Some(old.machine),
         cpus: Some(old.cpus),
+        shards: Some(old.shards),
         port_base: replaces_old.then_some(old.port_base),
         etcd_port: old.etcd_port.filter(|_| replaces_old),
         disk_dir: old.disk_dir.clone(),

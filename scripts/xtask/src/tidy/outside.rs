@@ -21,7 +21,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("font8x8", "platform"),
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
-    ("heapless", "acpi platform pool smoltcp-patched"),
+    ("heapless", "acpi mailbox platform pool smoltcp-patched"),
     ("hmac", "crypto"),
     ("libm", "wasm lua"),
     ("lua-src", "lua"),

@@ -66,7 +66,7 @@ impl Store {
         let guest =
             local.with(Description { image: guest_file("kernel")?, ..local.description.clone() });
         supervisor::reload(local, Some(node))?;
-        let mut command = machine::command(&guest, node, None, Format::Forbidden, None);
+        let mut command = machine::command(&guest, node, &[], Format::Forbidden, None);
         // The last `-append` counts.
         command.arg("-append").arg(format!("{LINUX_PARAMETERS} node={node} port={LINUX_PORT}"));
         command.arg("-no-reboot").arg("-initrd").arg(guest_file("initrd")?);

@@ -142,7 +142,7 @@ fn start_linux(guest: Guest, cluster: &Local, upstream: Upstream) -> Result<Star
     fs::create_dir_all(cluster.join(Relative::node_folder(1)))?;
     network::start(&cluster)?;
     supervisor::reload(&cluster, Some(1))?;
-    let mut command = machine::command(&cluster, 1, None, disks::prepare(&cluster, 1)?, None);
+    let mut command = machine::command(&cluster, 1, &[], disks::prepare(&cluster, 1)?, None);
     let (port, protocol) = (upstream.port(), upstream.protocol());
     // The last `-append` counts.
     command.arg("-append").arg(format!("{LINUX_PARAMETERS} backend={port} protocol={protocol}"));

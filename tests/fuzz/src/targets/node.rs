@@ -141,7 +141,10 @@ impl World {
             };
             match output {
                 Output::Transmit(Nic::Outside, frame) => self.hear(&frame),
-                Output::Transmit(Nic::Cluster, _) | Output::Answer(..) | Output::Job(..) => {}
+                Output::Transmit(Nic::Cluster, _)
+                | Output::Answer(..)
+                | Output::Job(..)
+                | Output::Parcel(..) => {}
                 Output::Disk(request) => {
                     let completion = self.disk.serve(request);
                     self.node.handle_completion(completion, self.now);

@@ -269,7 +269,11 @@ impl Site {
                     acknowledged
                         .extend(key.map(|name| Acknowledged { name, is_by_twin: *is_twin }));
                 }
-                Output::Transmit(..) | Output::Console(_) | Output::Job(..) | Output::Stop(_) => {}
+                Output::Transmit(..)
+                | Output::Console(_)
+                | Output::Job(..)
+                | Output::Parcel(..)
+                | Output::Stop(_) => {}
             }
         }
     }

@@ -73,6 +73,8 @@ pub struct Plan {
     pub has_etcd: bool,
     /// If users run containers: after one in how many of its slices a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
+    /// Whether machines may start with shards, which then get the requests to the mesh.
+    pub has_shards: bool,
     /// What the work of nodes costs, if they share a processor. Otherwise it takes no time.
     pub load: Option<Load>,
 }
@@ -130,6 +132,8 @@ impl Plan {
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
         plan.has_etcd |= !is_given && profile.allows_etcd() && etcd::has_clients(seed);
+        plan.has_shards = matches!(profile, Profile::Mesh | Profile::Containers)
+            && Prng::new(seed.rotate_left(16)).chance(1, 2);
         if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
             plan.tuning.admission_timeout = node::admission::ADMISSION_TIMEOUT;
         }
@@ -196,6 +200,7 @@ impl Plan {
             has_locks: false,
             has_etcd: false,
             restores_every: None,
+            has_shards: false,
             load: None,
         }
     }

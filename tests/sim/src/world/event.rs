@@ -13,6 +13,10 @@ pub(super) enum Event {
     DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A worker returns its job.
     JobDone { id: NodeId, boot: u64, job: node::FinishedJob },
+    /// A processor takes the oldest parcel from another one.
+    Parcel { id: NodeId, boot: u64, from: usize, to: usize },
+    /// A shard's timeout expires, unless the shard has set another one since.
+    WakeShard { id: NodeId, processor: usize, at: Instant },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
     /// A node gets the processor that it shares with the others.

@@ -16,6 +16,7 @@ mod outside;
 mod processor;
 mod recovery;
 mod script;
+mod shards;
 mod steps;
 mod streams;
 mod time;
@@ -213,6 +214,9 @@ impl World {
             prng,
             plan,
         };
+        if world.plan.has_shards {
+            world.host().join_cluster_network(seed);
+        }
         if world.plan.has_etcd {
             world.host().introduce_nodes();
         }

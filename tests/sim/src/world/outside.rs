@@ -2,7 +2,7 @@
 
 use base::limits::SCHED_LEASE_MS;
 use base::{Duration, NodeId};
-use net::addresses::outside_mac;
+use net::addresses::{cluster_mac, outside_mac};
 use serde_json::Value;
 
 use super::World;
@@ -37,7 +37,12 @@ impl World {
         }
         self.serve_etcd();
         for frame in self.host().flush(now) {
-            let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
+            let is_for = |id: &NodeId| {
+                frame[0] == 0xff
+                    || [outside_mac(*id), cluster_mac(*id)]
+                        .iter()
+                        .any(|it| frame.starts_with(&it.0))
+            };
             for to in self.ids().filter(is_for) {
                 let bytes = frame.to_vec();
                 self.queue.push(now, Event::Arrival { from: None, to, bytes });

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use kv::KvService;
 use kv::machine::TYPES_VERSION;
-use net::addresses::node_of_mac;
+use net::addresses::{GATEWAY_MAC, cluster_mac, node_of_mac};
 use node::{Nic, Node, Output};
 use raft::{Configuration, RaftNode};
 
@@ -53,6 +53,8 @@ impl World {
             Event::Arrival { to: id, .. }
             | Event::DiskDone { id, .. }
             | Event::JobDone { id, .. }
+            | Event::Parcel { id, .. }
+            | Event::WakeShard { id, .. }
             | Event::Wake { id, .. } => Some(*id),
             _ => None,
         };
@@ -79,6 +81,8 @@ impl World {
             }
             Event::DiskDone { id, boot, operation } => self.finish(id, boot, operation),
             Event::JobDone { id, boot, job } => self.return_job(id, boot, job),
+            Event::Parcel { id, boot, from, to } => self.deliver_parcel(id, boot, (from, to)),
+            Event::WakeShard { id, processor, at } => self.wake_shard(id, processor, at),
             Event::Wake { id, at } => self.wake(id, at),
             Event::Client { client } => self.call(client),
             Event::Users => self.serve_users(),
@@ -114,7 +118,12 @@ impl World {
         let frame = machine.packets.allocate_frame();
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
-        node.handle_frame(from.map_or(Nic::Outside, |_| Nic::Cluster), frame, local);
+        let is_of_client = from.is_none() && bytes.starts_with(&cluster_mac(to).0);
+        if is_of_client && let processor @ 1.. = machine.shards.queue_of(bytes) {
+            return self.run_shard(to, processor, |shard| shard.handle_frame(frame, local));
+        }
+        let nic = if from.is_some() || is_of_client { Nic::Cluster } else { Nic::Outside };
+        node.handle_frame(nic, frame, local);
         if let Some(all) = &mut self.recorded {
             all.push((to, bytes.into()));
         }
@@ -265,6 +274,7 @@ impl World {
                     self.queue.push(now + delay, Event::DiskDone { id, boot, operation });
                 }
                 Output::Job(processor, job) => self.run_job(id, processor, job),
+                Output::Parcel(to, parcel) => self.post(id, (0, to), parcel),
                 Output::Console(text) => {
                     self.trace.take_console(&text);
                     self.note_refusal(&text);
@@ -320,7 +330,16 @@ impl World {
         }
     }
 
-    fn transmit(&mut self, from: NodeId, bytes: &[u8]) {
+    pub(super) fn transmit(&mut self, from: NodeId, bytes: &[u8]) {
+        if self.plan.has_shards
+            && (bytes.starts_with(&GATEWAY_MAC.0) || bytes.starts_with(&[0xff; 6]))
+        {
+            let now = self.now;
+            self.host().handle_cluster_frame(bytes, now);
+            if bytes.starts_with(&GATEWAY_MAC.0) {
+                return;
+            }
+        }
         self.costs.frames += 1;
         let mac = bytes.first_chunk::<6>().copied().unwrap_or_default();
         let to = node_of_mac(mac);

@@ -92,6 +92,8 @@ found! {
         Bug::Containers(ContainerMutant::ForgetsWaitingTunnels), Some(Profile::Containers), "liveness";
     a_process_that_is_lent_while_it_is_copied:
         Bug::Containers(ContainerMutant::LendsDuringCopies), Some(Profile::Containers), "is lent";
+    a_removal_that_does_not_wait_for_the_shards:
+        Bug::RemovalsIgnoreShards, Some(Profile::Mesh), "is not registered";
     a_subscriber_that_is_not_told_of_a_snapshot:
         Bug::Kv(kv::Mutant::SubscribersMissSnapshots), Some(Profile::Etcd), "subscribers";
     a_script_that_is_not_rolled_back:

@@ -134,7 +134,7 @@ fn lease_of(config: &Config<'_>, message: &[u8]) -> Option<Lease> {
     is_unicast(address).then_some(Lease { attachment, routes, resolvers, mtu, flaws })
 }
 
-fn smol_route(route: &Route) -> iface::Route {
+pub(super) fn smol_route(route: &Route) -> iface::Route {
     iface::Route {
         cidr: Ipv4Cidr::new(route.network, route.prefix).into(),
         ..iface::Route::new_ipv4_gateway(route.router.unwrap_or(Ipv4Addr::UNSPECIFIED))

@@ -21,6 +21,7 @@ mod emitting;
 mod neighbours;
 mod opening;
 mod receiving;
+mod sharing;
 mod streams;
 mod tls;
 mod too_big;
@@ -47,7 +48,8 @@ pub use datagrams::Datagram;
 use datagrams::Datagrams;
 pub use dhcp::{Flaw, Lease, ROUTES_MAX};
 use neighbours::Neighbours;
-pub use opening::ConnectError;
+pub use opening::{ConnectError, EPHEMERAL_PORTS};
+pub use sharing::{Addressing, Ownership, concerns_all_stacks};
 pub use tls::Need;
 
 /// Stands for the ports of outgoing connections in [`HostStack::set_room`].
@@ -105,6 +107,8 @@ pub struct Counters {
     /// Frames that were dropped because of an invalid IPv4 or TCP checksum. smoltcp verifies ICMP checksums
     /// itself, and does not report errors.
     pub bad_checksum: u64,
+    /// Segments that have arrived before earlier data of their connection, which is late or lost.
+    pub out_of_order: u64,
 }
 
 /// Connections and their buffers, as a limit or as the current usage.
@@ -139,7 +143,10 @@ struct Port {
 pub struct HostStack {
     interface: Interface,
     device: FrameDevice,
+    attachment: Option<Attachment>,
     neighbours: Neighbours,
+    /// `None` if the NIC has no other stacks.
+    ownership: Option<Ownership>,
     /// The ports on which the node listens, and the one that stands for outgoing connections.
     ports: Vec<Port>,
     /// Further ports on which it listens. They share the room of outgoing connections.
@@ -196,12 +203,14 @@ impl HostStack {
     pub fn new(config: Config, pool: Pool, seed: u64, now: Instant) -> HostStack {
         let mut device = FrameDevice::new(pool, config.mtu, None);
         let Config { mac, address, prefix, gateway, .. } = config;
-        let interface =
-            interface(mac, Attachment { address, prefix, gateway }, &mut device, seed, now);
+        let attachment = Attachment { address, prefix, gateway };
+        let interface = interface(mac, attachment, &mut device, seed, now);
         let ports = config.ports.into_iter().chain([OUTGOING]);
         HostStack {
             interface,
             device,
+            attachment: Some(attachment).filter(|_| !address.is_unspecified()),
+            ownership: None,
             neighbours: Neighbours::new(config.mac, config.address),
             ports: ports
                 .map(|number| Port {
@@ -240,6 +249,7 @@ impl HostStack {
 
     /// Gives the NIC another address, or none. Connections of the old one end by themselves.
     fn attach(&mut self, attachment: Option<Attachment>, now: Instant) {
+        self.attachment = attachment;
         let attachment = attachment.unwrap_or(Attachment {
             address: Ipv4Address::UNSPECIFIED,
             prefix: 32,

@@ -33,7 +33,7 @@ pub(super) struct Neighbours {
     pub(super) mac: EthernetAddress,
     address: Ipv4Address,
     /// Invariant: at most [`limits::CLUSTER_NODES_MAX`], and the interface itself.
-    known: Vec<(Ipv4Address, EthernetAddress)>,
+    pub(super) known: Vec<(Ipv4Address, EthernetAddress)>,
     due: Instant,
 }
 

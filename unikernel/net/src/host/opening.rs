@@ -20,7 +20,7 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(1);
 /// With this many such clients, they make room at once for other ports and addresses.
 const FLOOD: usize = 16;
 /// The local ports of outgoing connections (RFC 6335, section 6).
-const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
+pub const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
 
 /// One less than the usual hop limit, as if a router had forwarded the packet.
 const FORWARDED_HOP_LIMIT: u8 = 63;
@@ -114,7 +114,7 @@ impl HostStack {
             let port = self.next_local_port;
             self.next_local_port =
                 if port == *EPHEMERAL_PORTS.end() { *EPHEMERAL_PORTS.start() } else { port + 1 };
-            if !self.addresses.contains_key(&(port, remote).into()) {
+            if self.owns(port, remote) && !self.addresses.contains_key(&(port, remote).into()) {
                 return Some(port);
             }
         }

@@ -89,7 +89,9 @@ impl HostStack {
             connection = self.connections.get_mut(&id).expect("growing closes no connection");
         }
         let Some(frame) = self.device.received.front_mut() else { return false };
-        connection.translate_incoming(frame, segment);
+        if connection.translate_incoming(frame, segment) {
+            self.counters.out_of_order += 1;
+        }
         // Otherwise a socket that is closed after this segment was reset.
         let has_all_data = matches!(connection.socket().state(), State::LastAck | State::TimeWait);
         let at = smol_instant(self.now);

@@ -27,6 +27,11 @@ impl HostStack {
     }
 }
 
+/// Whether a frame is such a report.
+pub(super) fn is_report(frame: &[u8]) -> bool {
+    parse(frame).is_some()
+}
+
 /// The connection and the sequence number of the segment that was too big, and the MTU of the next hop.
 fn parse(frame: &[u8]) -> Option<(Key, TcpSeqNumber, u16)> {
     let message = crate::packet::icmp_message(frame)?;

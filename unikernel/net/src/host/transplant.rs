@@ -37,14 +37,15 @@ pub(super) struct Position {
 
 impl Connection {
     /// Records what a received segment says about the peer, and translates it for the socket. Its checksum
-    /// has been verified, and is not needed any more.
-    pub(super) fn translate_incoming(&mut self, frame: &mut [u8], segment: &Segment) {
+    /// has been verified, and is not needed any more. Returns whether it has data that lies behind a gap.
+    pub(super) fn translate_incoming(&mut self, frame: &mut [u8], segment: &Segment) -> bool {
         let socket = self.socket();
         let state = socket.state();
         let room = socket.recv_capacity() - socket.recv_queue();
         let next = self.position.read + socket.recv_queue();
         if segment.is_opening && self.phase == Phase::Open {
-            return self.challenge(frame, segment, next);
+            self.challenge(frame, segment, next);
+            return false;
         }
         let position = &mut self.position;
         let was_paused = position.window == 0;
@@ -78,6 +79,7 @@ impl Connection {
         if was_paused != (position.window == 0) && self.phase == Phase::Open {
             self.watch_peer();
         }
+        segment.data_bytes > 0 && tcp.seq_number() > next && state == State::Established
     }
 
     /// Turns a SYN into a keep-alive probe, because smoltcp would ignore it. A peer that has forgotten the

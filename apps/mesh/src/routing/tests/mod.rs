@@ -6,7 +6,7 @@ mod rules;
 mod splits;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::rc::Rc;
+use std::sync::Arc;
 
 use base::{Instant, NodeId, Prng};
 use proxy::{LocalResponse, RequestHead};
@@ -22,8 +22,8 @@ fn node(number: u16) -> NodeId {
     NodeId::new(number).unwrap()
 }
 
-fn table(rules: Value) -> Rc<RouteTable> {
-    Rc::new(serde_json::from_value(json!({ "rules": rules })).unwrap())
+fn table(rules: Value) -> Arc<RouteTable> {
+    Arc::new(serde_json::from_value(json!({ "rules": rules })).unwrap())
 }
 
 fn plain_router() -> Router {

@@ -230,7 +230,7 @@ fn fields_are_removed_set_and_added_but_never_corrupted() {
 #[test]
 fn only_the_named_nodes_use_the_trial() {
     let table = json!({"rules": [], "trial": {"nodes": [2], "rules": [{"name": "new"}]}});
-    let table = std::rc::Rc::new(serde_json::from_value(table).unwrap());
+    let table = std::sync::Arc::new(serde_json::from_value(table).unwrap());
     for (number, expected) in [(1, "404"), (2, "new")] {
         let mut router = plain_router();
         router.update(node(number), Some(&table), None, START);

@@ -4,13 +4,13 @@ use alloc::format;
 
 use base::Instant;
 use base::limits::MESH_TRIED_MAX;
-use proxy::{AttemptOutcome, Failure, LocalResponse, Target};
+use proxy::{AttemptKind, AttemptOutcome, Failure, LocalResponse, Target};
 
-use super::{Attempt, Deadline, Delivery, Purpose, Request, wire_of};
+use super::{Attempt, Deadline, Delivery, Note, Purpose, Request, Slot, wire_of};
 use crate::ServiceMesh;
-use crate::balancer::{Answer, Balancer, Choice, Lease, PickError};
-use crate::config::{Address, Registered};
-use crate::routing::Selection;
+use crate::balancer::{Answer, Balancer, Choice, Lease, PickError, Step};
+use crate::config::{Address, InstanceKey, Registered};
+use crate::routing::{Routed, Selection};
 
 /// The status after which a connection is a plain byte stream.
 pub(super) const SWITCHING_PROTOCOLS: u16 = 101;
@@ -97,12 +97,11 @@ impl ServiceMesh {
         let lease = picked.map_err(|error| match error {
             PickError::NoInstance => Failure::NoInstance,
             PickError::Overloaded => {
-                if !self.full.contains(&slot.tenant()) {
-                    self.full.push(slot.tenant());
-                }
+                self.note_full(slot);
                 Failure::Overloaded
             }
         })?;
+        self.note(Some(slot), || Note::Attempt(lease.duplicate(), Step::Picked));
         let resolved = self
             .resolutions
             .get_mut(lease.key())
@@ -113,6 +112,53 @@ impl ServiceMesh {
         let callee = crate::service_mesh::identity::callee_at(self.hosts[slot].callee, address);
         let target = Target { address: address.socket(), wire, callee };
         Ok((Attempt { lease: Some(lease), resolved, ..Attempt::default() }, target))
+    }
+
+    /// Whether a request may have a further attempt.
+    #[inline(never)]
+    pub(super) fn admit_repeat(
+        &mut self,
+        host: Slot,
+        routed: &mut Routed,
+        kind: AttemptKind,
+        now: Instant,
+    ) -> bool {
+        let router = &mut self.hosts[host].router;
+        let is_admitted = router.admit_attempt(routed, kind, now);
+        if self.journal.is_some()
+            && let Some(repeats) = router.take_repeats(routed.rule)
+        {
+            self.note(Some(host), || Note::Repeated(routed.rule, repeats));
+        }
+        is_admitted
+    }
+
+    /// A service has refused an attempt because of its `requests_max`.
+    pub(in crate::service_mesh) fn note_full(&mut self, slot: Slot) {
+        if !self.full.contains(&slot.tenant()) {
+            self.full.push(slot.tenant());
+            self.note(Some(slot), || Note::Full);
+        }
+    }
+
+    /// An attempt has had no response from this node of another region.
+    pub(in crate::service_mesh) fn note_unanswered(&mut self, address: Address) {
+        self.federation.handle_failure(address);
+        self.outdate_regions();
+        self.note(None, || Note::Unanswered(address));
+    }
+
+    #[inline]
+    fn record(&mut self, slot: Slot, lease: &mut Lease, answer: Answer, now: Instant) {
+        self.note(Some(slot), || {
+            Note::Attempt(lease.duplicate(), Step::Answered(answer, lease.age(now)))
+        });
+        self.hosts[slot].balancer.record(lease, answer, now);
+    }
+
+    fn suspect(&mut self, key: InstanceKey, now: Instant) {
+        self.detector.handle_suspicion(key, now);
+        self.note(None, || Note::Suspected(key));
     }
 
     pub(super) fn note_response(
@@ -131,7 +177,7 @@ impl ServiceMesh {
             500.. => Answer::RemoteError,
             _ => Answer::Success,
         };
-        self.hosts[slot].balancer.record(lease, answer, now);
+        self.record(slot, lease, answer, now);
         if answer == Answer::Success {
             self.detector.handle_answer(lease.key(), now);
             if let Some(address) = attempt.resolved {
@@ -152,7 +198,7 @@ impl ServiceMesh {
         if let (Some(address), AttemptOutcome::Failed(failure)) = (attempt.entrance, outcome)
             && !matches!(failure, Failure::Timeout | Failure::Idle)
         {
-            self.federation.handle_failure(address);
+            self.note_unanswered(address);
         }
         let Some((delivery, mut lease)) = request.delivery().zip(attempt.lease) else { return };
         let Some(slot) = delivery.service else { return };
@@ -164,22 +210,23 @@ impl ServiceMesh {
                 let is_hurried = grpc_status == Some(DEADLINE_EXCEEDED)
                     && matches!(delivery.deadline, Deadline::Chosen(_));
                 if delivery.has_grpc_error && !is_hurried && !delivery.has_client_given_up(now) {
-                    self.hosts[slot].balancer.record(&mut lease, Answer::RemoteError, now);
+                    self.record(slot, &mut lease, Answer::RemoteError, now);
                 }
             }
             // Either side may be the silent one.
             AttemptOutcome::Cancelled | AttemptOutcome::Failed(Failure::Idle) => {}
             AttemptOutcome::Failed(_) if attempt.is_tunnel => {}
             AttemptOutcome::Failed(_) if delivery.has_client_given_up(now) => {
-                self.detector.handle_suspicion(lease.key(), now)
+                self.suspect(lease.key(), now)
             }
             AttemptOutcome::Failed(_)
                 if attempt.resolved.is_some_and(|it| self.fail_over(lease.key(), it, now)) => {}
             AttemptOutcome::Failed(_) => {
-                self.hosts[slot].balancer.record(&mut lease, Answer::LocalError, now);
-                self.detector.handle_suspicion(lease.key(), now);
+                self.record(slot, &mut lease, Answer::LocalError, now);
+                self.suspect(lease.key(), now);
             }
         }
+        self.note(Some(slot), || Note::Attempt(lease.duplicate(), Step::Released(lease.age(now))));
         self.hosts[slot].balancer.release(lease, now);
         self.collect_events(slot, now);
     }

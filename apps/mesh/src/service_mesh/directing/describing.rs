@@ -6,7 +6,7 @@ use super::{Attempt, Purpose, Request};
 use crate::ServiceMesh;
 use crate::balancer::Lease;
 use crate::config::{InstanceKey, Name};
-use crate::routing::RuleLabel;
+use crate::routing::{MatchedRule, RuleLabel};
 
 impl Attempt {
     /// The instance that it goes to, unless that is in another region.
@@ -16,23 +16,32 @@ impl Attempt {
     }
 }
 
-impl ServiceMesh {
-    /// The service that a request goes to.
-    pub fn service_of(&self, request: &Request) -> Option<Name> {
-        match &request.0 {
-            Purpose::Forwarded(_, routed, _) => Some(routed.selection.service.clone()),
-            Purpose::Mirrored(to, _) | Purpose::Spilled(to, _) => Some(to.service.clone()),
-            _ => None,
-        }
-    }
+/// What the mesh has decided about a request. It outlasts the request, and may move to another processor.
+pub struct Decisions {
+    /// The service that the request goes to.
+    pub service: Option<Name>,
+    rule: Option<MatchedRule>,
+}
 
-    /// The rule of a request, with its exact path or longest prefix that matches `path`.
-    pub fn rule_of(&self, request: &Request, path: &str) -> Option<(RuleLabel, Option<String>)> {
-        match &request.0 {
-            Purpose::Forwarded(_, routed, _) => Some(routed.describe(path)),
-            Purpose::Answered(host, rule) => self.hosts[(*host)?].router.describe((*rule)?, path),
-            _ => None,
-        }
+impl Decisions {
+    /// The rule of the request, with its exact path or longest prefix that matches `path`.
+    pub fn rule(&self, path: &str) -> Option<(RuleLabel, Option<String>)> {
+        self.rule.as_ref().map(|rule| rule.describe(path))
+    }
+}
+
+impl ServiceMesh {
+    /// What has been decided about a request.
+    pub fn decisions(&self, request: &Request) -> Decisions {
+        let (selection, rule) = match &request.0 {
+            Purpose::Forwarded(_, routed, _) => (Some(&routed.selection), Some(routed.matched())),
+            Purpose::Mirrored(to, _) | Purpose::Spilled(to, _) => (Some(to), None),
+            Purpose::Answered(Some(host), Some(rule)) => {
+                (None, self.hosts[*host].router.matched(*rule))
+            }
+            _ => (None, None),
+        };
+        Decisions { service: selection.map(|it| it.service.clone()), rule }
     }
 
     /// The ID of an instance that is still registered.

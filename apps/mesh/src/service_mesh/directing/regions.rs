@@ -7,7 +7,7 @@ use base::limits::MESH_TRIED_MAX;
 use base::{Instant, Prng};
 use proxy::{Failure, LocalResponse, RequestHead, Routing, Target};
 
-use super::{Attempt, Delivery, Purpose, Request, Slot, wire_of};
+use super::{Attempt, Delivery, Note, Purpose, Request, Slot, wire_of};
 use crate::balancer::{Balancer, Capacity};
 use crate::config::{Labels, Name, Protocol};
 use crate::federation::{self, Marker, summary};
@@ -58,6 +58,7 @@ impl ServiceMesh {
             self.federation.choose(service, relief, &mut prng, now).ok_or(Failure::NoInstance)?;
         Marker::put(head, &selection.service, self.registry.token());
         delivery.has_spilled = true;
+        self.note(None, || Note::Spilled(address));
         let callee = self.federation.callee_at(address);
         if let Some(caller) = delivery.caller.as_ref().filter(|_| callee.is_some()) {
             head.fields.set(proxy::CALLER_FIELD, caller.as_str().as_bytes());

@@ -3,11 +3,10 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::Ipv4Addr;
+use core::net::{Ipv4Addr, SocketAddrV4};
 
 use base::{Duration, Instant, Name};
 use dns::{Problem, Resolver};
-use service::Start;
 
 /// A name is kept current for so long after its last use.
 const KEPT_FOR: Duration = Duration::from_secs(30);
@@ -33,12 +32,8 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(super) fn new(start: &Start<'_>) -> Names {
-        Names {
-            resolver: Resolver::new(start.resolvers, !start.entropy),
-            used: Vec::new(),
-            review_at: None,
-        }
+    pub(super) fn new(resolvers: &[SocketAddrV4], entropy: u128) -> Names {
+        Names { resolver: Resolver::new(resolvers, !entropy), used: Vec::new(), review_at: None }
     }
 
     /// The addresses of a name, which begins to be resolved if it is new.

@@ -22,11 +22,27 @@ const USER_AGENT: usize = 4;
 /// The status of a gRPC call that has ended without one.
 const GRPC_UNKNOWN: u8 = 2;
 
-/// The mesh, and its state of a request.
+/// What spans say about the decisions on a request. Most are not kept, so that is only worked out on demand.
 #[derive(Clone, Copy)]
 pub(super) struct Decisions<'a> {
     pub(super) mesh: &'a ServiceMesh,
-    pub(super) request: &'a mesh::Request,
+    pub(super) source: Source<'a>,
+}
+
+/// A request of this processor, or what a shard has decided about one of its own.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Request(&'a mesh::Request),
+    Shard(&'a mesh::Decisions),
+}
+
+impl Decisions<'_> {
+    fn look_up<T>(self, find: impl FnOnce(&mesh::Decisions) -> T) -> T {
+        match self.source {
+            Source::Request(request) => find(&self.mesh.decisions(request)),
+            Source::Shard(decisions) => find(decisions),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +74,9 @@ pub(super) struct RequestSpans {
     pub(super) client: SocketAddr,
     protocol: Protocol,
     /// The number of a mirrored copy, which has only tries; 0 for the original.
-    mirror: u8,
+    pub(super) mirror: u8,
+    /// Whether its caller has sampled the trace.
+    pub(super) is_requested: bool,
     /// The gRPC status of the try that has completed.
     grpc_status: Option<u8>,
     asked: Excerpt,
@@ -146,6 +164,7 @@ impl RequestSpans {
             client,
             protocol,
             mirror: 0,
+            is_requested: false,
             grpc_status: None,
             asked,
             first_try: None,
@@ -231,10 +250,10 @@ impl RequestSpans {
     }
 
     #[cold]
-    fn describe(&self, ending: Ending, Decisions { mesh, request }: Decisions<'_>) -> Description {
+    fn describe(&self, ending: Ending, decisions: Decisions<'_>) -> Description {
         let mut span = Description::default();
         let (path, query) = split(self.asked.get(TARGET));
-        let (rule, route) = mesh.rule_of(request, path).unzip();
+        let (rule, route) = decisions.look_up(|it| it.rule(path)).unzip();
         match self.protocol {
             Protocol::Http => {
                 conventions::describe_method(
@@ -257,7 +276,7 @@ impl RequestSpans {
         // A hedge that has lost is the last try, but has no response.
         let tries = self.first_try.iter().chain(&self.later_tries);
         let decisive = tries.max_by_key(|tried| tried.ending.status == ending.status);
-        describe_destination(&mut span, decisive, Decisions { mesh, request });
+        describe_destination(&mut span, decisive, decisions);
         ending.describe(&mut span, self.protocol, SpanKind::Server);
         span
     }
@@ -305,14 +324,11 @@ impl RequestSpans {
     }
 }
 
-fn describe_destination(
-    span: &mut Description,
-    tried: Option<&Try>,
-    Decisions { mesh, request }: Decisions<'_>,
-) {
-    let Some(service) = mesh.service_of(request) else { return };
+fn describe_destination(span: &mut Description, tried: Option<&Try>, decisions: Decisions<'_>) {
+    let Some(service) = decisions.look_up(|it| it.service.clone()) else { return };
     span.text(keys::SERVICE, service.as_str());
-    if let Some(id) = tried.and_then(|tried| mesh.instance_id(&service, tried.instance?)) {
+    if let Some(id) = tried.and_then(|tried| decisions.mesh.instance_id(&service, tried.instance?))
+    {
         span.text(keys::INSTANCE, id.as_str());
     }
 }

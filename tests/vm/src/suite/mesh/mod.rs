@@ -8,6 +8,7 @@ pub mod outside;
 pub mod regions;
 mod registry;
 mod servers;
+pub mod shards;
 pub mod smallest;
 mod traffic;
 

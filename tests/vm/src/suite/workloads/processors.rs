@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::encrypted::User;
-use harness::qmp::{self, Monitor};
+use harness::qmp;
 use harness::{Cluster, TIMEOUT, threads, wait};
 use hostkit::clock;
 use serde_json::json;
@@ -134,15 +134,6 @@ pub fn migrate(world: &mut World) -> Result<()> {
     ensure_no_restart(cluster, "web")
 }
 
-/// The seconds for which the host has run the first processor of node 1. The node's own count would include
-/// the time in which the clients and the worker have the host's cores.
-fn first_processor_time(cluster: &Cluster) -> Result<f64> {
-    let mut monitor = Monitor::connect(&cluster.folder().join("node-1/qmp.sock"))?;
-    let thread = monitor.execute("query-cpus-fast", json!({}))?[0]["thread-id"].take();
-    let counts = std::fs::read_to_string(format!("/proc/{thread}/schedstat"))?;
-    Ok(counts.split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9)
-}
-
 /// When 200 clients connect with TLS, a second processor leaves the first one at most 40 % of its work.
 pub fn shake_hands(world: &mut World) -> Result<()> {
     let cluster = &world.boot(&["--nodes", "1", "--cpus", "1"])?;
@@ -153,9 +144,9 @@ pub fn shake_hands(world: &mut World) -> Result<()> {
     // The least of three, because the emulator translates code when it first runs.
     let cost = || {
         (0..3).try_fold(f64::INFINITY, |least, _| {
-            let before = first_processor_time(cluster)?;
+            let before = qmp::first_processor_time(cluster, 1)?;
             threads::map(0..200, connect)?;
-            anyhow::Ok(least.min(first_processor_time(cluster)? - before))
+            anyhow::Ok(least.min((qmp::first_processor_time(cluster, 1)? - before).as_secs_f64()))
         })
     };
     let alone = cost()?;

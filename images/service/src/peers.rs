@@ -6,10 +6,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use security::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH};
-use service::{Callee, ClientHello, Peer};
 use tls::{Certificate, Client, Expected, Identity, Name, Server, Session, Voucher};
 
-use super::ConnectionKey;
+use crate::{Callee, ClientHello, Peer, StreamId};
 
 /// Maximum number of host names whose certificates are kept.
 const SERVERS_MAX: usize = 32;
@@ -29,37 +28,44 @@ struct HostServer {
 
 /// The certificates of services, and what is known about their peers.
 #[derive(Debug, Default)]
-pub(super) struct Identities {
+pub struct Peers {
     /// Handshakes that wait for their first step.
-    pub(super) client_hellos: BTreeMap<ConnectionKey, ClientHello>,
+    pub client_hellos: BTreeMap<StreamId, ClientHello>,
     /// The handshakes in progress, each with the authorities of other regions that it trusts.
-    regions: BTreeMap<ConnectionKey, Arc<[Certificate]>>,
-    /// Invariant: has an entry for every connection that is in one of the maps above.
-    pub(super) peers: BTreeMap<ConnectionKey, Peer>,
+    regions: BTreeMap<StreamId, Arc<[Certificate]>>,
+    /// Who the clients are. Invariant: has an entry for every connection that is in one of the maps above.
+    pub known: BTreeMap<StreamId, Peer>,
     /// The servers of the current period, the least recently used first.
     servers: VecDeque<HostServer>,
     /// The certificate with which services open connections.
     proxy: Option<Identity>,
 }
 
-impl Identities {
+impl Peers {
     /// Drops all issued certificates, because they are out of date.
-    pub(super) fn expire(&mut self) {
+    pub fn expire(&mut self) {
         self.servers = VecDeque::new();
         self.proxy = None;
     }
 
-    pub(super) fn forget(&mut self, socket: ConnectionKey) {
-        if self.peers.remove(&socket).is_some() {
+    /// Keeps the first message of a client until [`Peers::accept`].
+    pub fn greet(&mut self, socket: StreamId, client_hello: ClientHello) {
+        self.client_hellos.insert(socket, client_hello);
+        self.known.insert(socket, Peer::Handshaking);
+    }
+
+    /// A connection is closed.
+    pub fn forget(&mut self, socket: StreamId) {
+        if self.known.remove(&socket).is_some() {
             self.client_hellos.remove(&socket);
             self.regions.remove(&socket);
         }
     }
 
     /// A session that has taken this first message of a client. `date` is in seconds since 1970.
-    pub(super) fn accept(
+    pub fn accept(
         &mut self,
-        socket: ConnectionKey,
+        socket: StreamId,
         client_hello: ClientHello,
         issuer: &mut Issuer,
         date: u64,
@@ -103,9 +109,9 @@ impl Identities {
     }
 
     /// Identifies the peer of a connection whose handshake is over.
-    pub(super) fn conclude(
+    pub fn conclude(
         &mut self,
-        socket: ConnectionKey,
+        socket: StreamId,
         chain: &[Certificate],
         voucher: Option<&Voucher>,
         issuer: &mut Issuer,
@@ -123,11 +129,11 @@ impl Identities {
             },
             _ => Peer::Stranger,
         };
-        self.peers.insert(socket, peer);
+        self.known.insert(socket, peer);
     }
 
     /// The session for a connection that a service opens.
-    pub(super) fn connect(
+    pub fn connect(
         &mut self,
         callee: &Callee,
         protocols: &'static [&'static str],
