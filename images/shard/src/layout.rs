@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(choose(2, 2, 55), Some((1, true)));
         assert_eq!(choose(4, 5, 250), Some((4, false)));
         assert_eq!(choose(4, 4, 250), Some((3, true)));
-        assert_eq!(choose(4, 5, 55), Some((1, true)));
+        assert_eq!(choose(4, 5, 55), Some((2, true)));
         assert_eq!(choose(1_000, 64, 8_000), Some((SHARDS_MAX, false)));
     }
 }

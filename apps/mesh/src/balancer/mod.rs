@@ -25,7 +25,6 @@ mod wheel;
 mod window;
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::limits::{MESH_BALANCER_EVENTS_MAX, MESH_SELECTIONS_MAX};
@@ -67,7 +66,8 @@ pub struct Balancer {
     pools: Vec<Pool>,
     /// For consistent hashing, from the first request on.
     table: Option<Box<Table>>,
-    events: VecDeque<Event>,
+    /// Rare, so a queue is not worth its size.
+    events: Vec<Event>,
     prng: Prng,
 }
 
@@ -83,7 +83,7 @@ impl Balancer {
             is_in_panic: false,
             is_sufficient: false,
             sharing: None,
-            events: VecDeque::new(),
+            events: Vec::new(),
             prng: Prng::new(seed),
         }
     }
@@ -245,9 +245,9 @@ impl Balancer {
 
     /// The oldest event. Breakers of removed instances have none.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.events.pop_front()?;
+        let event = (!self.events.is_empty()).then(|| self.events.remove(0))?;
         if self.events.is_empty() {
-            self.events = VecDeque::new();
+            self.events = Vec::new();
         }
         Some(event)
     }
@@ -400,8 +400,8 @@ impl Balancer {
 
     fn emit(&mut self, event: Event) {
         if self.events.len() == MESH_BALANCER_EVENTS_MAX {
-            self.events.pop_front();
+            self.events.remove(0);
         }
-        self.events.push_back(event);
+        self.events.push(event);
     }
 }

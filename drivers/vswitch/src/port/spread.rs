@@ -2,7 +2,8 @@
 //!
 //! A flow goes where the machine sends the other half of the conversation from: there is the core that works
 //! on it (receive flow steering, here on the device's side, as Linux's tun does). Flows of which nothing was
-//! sent are spread by their hash.
+//! sent are spread by their hash. The links between nodes stay in the first pair, where no other core can
+//! delay them.
 //!
 //! A flow moves only when the machine has taken all of it that its old pair was given, or it would overtake
 //! itself. What the machine has taken is known for what was in a ring at some time, which a mark remembers:
@@ -15,6 +16,7 @@ use crate::frame::Packet;
 
 /// So much of a frame has all headers that tell flows apart: Ethernet, IP with options, ports.
 const BEGINNING_BYTES: usize = 14 + 60 + 4;
+const UDP: u8 = 17;
 
 /// How far a machine has come in the ring of a pair that it receives from.
 pub(super) trait Progress {
@@ -83,10 +85,12 @@ impl Spread {
         }
     }
 
+    /// `None` for what is not spread. A link has the same port at both ends.
     fn key(packet: &Packet<'_, '_>) -> Option<FlowKey> {
         let mut beginning = [0; BEGINNING_BYTES];
         let count = packet.content.read(&mut beginning);
-        FlowKey::of_beginning(&beginning[..count])
+        let is_link = |key: &FlowKey| key.protocol == UDP && key.ports.is_some_and(|(a, b)| a == b);
+        FlowKey::of_beginning(&beginning[..count]).filter(|key| !is_link(key))
     }
 
     /// The machine has sent this frame from a pair, which may be one in which it receives nothing.
@@ -187,6 +191,18 @@ mod tests {
         rings[1].taken = 3;
         rings[1].is_waiting = false;
         assert_eq!(give(&mut spread, &mut rings), 0);
+    }
+
+    #[test]
+    fn links_stay_in_the_first_pair() {
+        let mut spread = Spread::new();
+        spread.set_pairs(8);
+        for node in 1..=32 {
+            let mut link = frame(true);
+            link[29] = node;
+            link[34..38].copy_from_slice(&[7077_u16.to_be_bytes(); 2].concat());
+            assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
+        }
     }
 
     #[test]

@@ -97,8 +97,13 @@ pub fn run<T: Transport>(
         }
         tell_room(&mut node, devices, &waiting);
         let is_late = || clock.now().since(began) > ITERATION_MAX;
-        let stop =
-            take_output(&mut node, &mut waiting, &mut terminal, &mut devices.workers, is_late, now);
+        let workers = &mut devices.workers;
+        let mut stop = take_output(&mut node, &mut waiting, &mut terminal, workers, is_late, now);
+        // What shards have answered meanwhile would otherwise wait for a whole iteration.
+        if stop.is_none() && workers.exchange_parcels(&mut node, &mut moment) {
+            now = moment.now;
+            stop = take_output(&mut node, &mut waiting, &mut terminal, workers, is_late, now);
+        }
         devices.disk.follow(&node);
         if let Some(stop) = stop {
             terminal.finish();
@@ -207,7 +212,7 @@ fn take_input<T: Transport>(
         completion.operation = completion.operation.shifted(devices.first_sector.wrapping_neg());
         node.handle_completion(completion, moment.now);
     }
-    devices.workers.deliver_parcels(node, moment);
+    devices.workers.exchange_parcels(node, moment);
     devices.workers.return_jobs(node, moment.now);
     let typed = terminal.receive(node);
     // Also without input, so that a doubt is settled by the next heartbeat rather than by a read.

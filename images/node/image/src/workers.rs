@@ -92,15 +92,20 @@ impl Workers {
         }
     }
 
-    /// Passes the parcels of shards to the node.
+    /// Sends the shards their frames, so that they work while the node does, and passes their parcels to the
+    /// node. Returns whether there were any of those.
     #[inline]
-    pub fn deliver_parcels(&mut self, node: &mut Node, moment: &mut Moment) {
-        if let Some(post) = &mut self.post {
-            post.receive(|from, parcel| {
-                let now = moment.of_input(node);
-                node.handle_parcel(from, parcel, now);
-            });
+    pub fn exchange_parcels(&mut self, node: &mut Node, moment: &mut Moment) -> bool {
+        let Some(post) = &mut self.post else { return false };
+        while let Some((processor, parcel)) = node.poll_parcel() {
+            post.send(processor, parcel);
         }
+        post.flush();
+        let deliver = |from, parcel| {
+            let now = moment.of_input(node);
+            node.handle_parcel(from, parcel, now);
+        };
+        post.receive(deliver) > 0
     }
 
     /// Gives a job to a processor that has none.

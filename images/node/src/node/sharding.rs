@@ -73,6 +73,11 @@ impl Node {
         self.sharded.as_mut().map(|it| it.shards.take_plans()).unwrap_or_default()
     }
 
+    /// The next parcel for a shard, ahead of all other output.
+    pub fn poll_parcel(&mut self) -> Option<(usize, Parcel)> {
+        self.sharded.as_mut()?.shards.poll_parcel()
+    }
+
     /// Takes a parcel from the shard on the processor with this number.
     ///
     /// # Panics

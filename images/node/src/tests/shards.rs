@@ -5,7 +5,7 @@ use net::host::ConnectionId;
 use serde_json::{Value, json};
 
 use crate::tests::mesh::{INSTANCE, json, request, split, with_orders};
-use crate::tests::workers::QUEUES;
+use crate::tests::workers::{QUEUES, QUEUES_VARIABLE};
 use crate::tests::world::{World, statuses};
 
 const GET: &str = "GET /cart HTTP/1.1\r\nHost: orders\r\n\r\n";
@@ -111,7 +111,7 @@ fn a_rate_limit_and_requests_max_hold_for_the_node() {
     let (refused, asked) = rig.ask();
     assert_eq!((refused, asked.len()), (vec!["429".into(); 11], 5));
     rig.answer(&asked, OK);
-    assert_eq!(rig.world.json("/v1/mesh/routes")["rules"][0]["rate_limited"], 11);
+    assert_eq!(rig.world.json("/v1/mesh/routes")["rules"][0]["limited"], 11);
     json(&mut rig.world, "DELETE", "/routes/orders", "");
     rig.put("/services/orders", json!({ "check": { "enabled": false }, "requests_max": 3 }));
     for _ in 0..2 {
@@ -164,7 +164,7 @@ fn a_canary_is_judged_by_the_requests_of_all_shards() {
     assert_eq!(rig.serve(OK) + rig.serve(OK), 64);
     rig.world.pass_ms(2_500);
     let canary = &rig.world.json("/v1/mesh/canaries")["canaries"][0];
-    let requests = ["baseline", "canary"].map(|side| canary[side]["requests"].as_u64());
+    let requests = ["baseline", "canary"].map(|side| canary["evidence"][side]["requests"].as_u64());
     assert_eq!(requests.into_iter().sum::<Option<u64>>(), Some(64), "{canary}");
 }
 
@@ -217,4 +217,16 @@ fn shards_keep_to_the_node_s_rate_of_traces() {
         "{} traces in 30 s, at 5 each second",
         after - before
     );
+}
+
+#[test]
+fn the_tests_of_the_mesh_also_pass_with_shards() {
+    let modules = ["mesh", "mesh_names", "front_door", "calls", "containers::traces"];
+    let filters = modules.map(|it| format!("tests::{it}::"));
+    for has_queues in ["false", "true"] {
+        let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = tests.env(QUEUES_VARIABLE, has_queues).args(&filters).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && !text.contains("running 0"), "{has_queues}: {text}");
+    }
 }

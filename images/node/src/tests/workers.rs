@@ -11,9 +11,13 @@ use crate::hardware::Hardware;
 use crate::node::Node;
 use crate::output::Output;
 
+/// Sets [`QUEUES`] for all tests of a process, to `true` or `false`.
+pub(crate) const QUEUES_VARIABLE: &str = "NODE_TEST_QUEUES";
+
 thread_local! {
     /// Whether the nodes 1 of this test have two shards on workers, and if so, whether with queue pairs.
-    pub(crate) static QUEUES: Cell<Option<bool>> = Cell::new(std::env::var("QUEUES").ok().map(|it| it == "1"));
+    pub(crate) static QUEUES: Cell<Option<bool>> =
+        Cell::new(std::env::var(QUEUES_VARIABLE).ok().and_then(|it| it.parse().ok()));
 }
 
 /// Gives a machine the shards that the test has asked for.

@@ -80,6 +80,12 @@ pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: In
     Node::new(settings, raft, hardware, seed, now).expect("the settings work")
 }
 
+/// The number of the node that a frame is for. The machine with the clients gets the broadcasts.
+fn receiver(frame: &[u8]) -> u16 {
+    let address = frame.first_chunk().expect("a frame begins with its destination");
+    node_of_mac(*address).map_or(2, NodeId::get)
+}
+
 impl World {
     pub(crate) fn start() -> World {
         World::with("")
@@ -225,7 +231,7 @@ impl World {
                     Output::Transmit(_, frame)
                         if is_first
                             && (self.is_mute || self.is_cut_off)
-                            && !frame.starts_with(&cluster_mac(id(2)).0) => {}
+                            && receiver(&frame) != 2 => {}
                     Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
                     output => self.workers.take(output),
                 }
@@ -249,9 +255,7 @@ impl World {
     }
 
     fn deliver(&mut self, bytes: &[u8]) {
-        let address = bytes.first_chunk().expect("a frame begins with its destination");
-        let (to, frame) =
-            (node_of_mac(*address).map_or(2, NodeId::get), copy(&self.packets, bytes));
+        let (to, frame) = (receiver(bytes), copy(&self.packets, bytes));
         let other = self.others.iter_mut().find(|(number, ..)| *number == to);
         match (to, other) {
             (_, Some((_, node, _))) => node.handle_frame(Nic::Cluster, frame, self.now),
