@@ -61,13 +61,22 @@ impl Steering {
     /// # Panics
     /// If there is no core, or there are more than [`CORES_MAX`].
     pub fn new(cores: u8) -> Steering {
+        Steering::with_buckets(cores, STEERING_BUCKETS)
+    }
+
+    /// Like [`Steering::new`], with this number of buckets. Flows in one bucket go to the same core.
+    ///
+    /// # Panics
+    /// Like [`Steering::new`], and if the number is no power of two.
+    pub fn with_buckets(cores: u8, buckets: usize) -> Steering {
+        assert!(buckets.is_power_of_two(), "the lower bits of a hash select a bucket");
         assert!(
             (1..=CORES_MAX).contains(&usize::from(cores)),
             "the number of cores must be 1 to CORES_MAX"
         );
         let mut steering = Steering {
             indirection: [Core(0); INDIRECTION_ENTRIES],
-            buckets: vec![Bucket { wanted: None, current: None, last: 0 }; STEERING_BUCKETS].into(),
+            buckets: vec![Bucket { wanted: None, current: None, last: 0 }; buckets].into(),
             backlogs: [Backlog::default(); CORES_MAX],
             cores,
             statistics: SteeringStatistics::default(),
@@ -115,7 +124,7 @@ impl Steering {
     /// The core that the flow with this `hash` could leave once it has handled all frames given to it: the
     /// caller can check whether that is the case by now.
     pub fn holder(&self, hash: u32) -> Option<Core> {
-        let bucket = self.buckets[hash as usize % STEERING_BUCKETS];
+        let bucket = self.buckets[hash as usize & (self.buckets.len() - 1)];
         let goal = bucket.wanted.unwrap_or(self.spread(hash));
         bucket.current.filter(|core| *core != goal && !self.has_handled(*core, bucket.last))
     }
@@ -174,7 +183,8 @@ impl Steering {
     }
 
     fn position_of(&mut self, hash: u32) -> &mut Bucket {
-        &mut self.buckets[hash as usize % STEERING_BUCKETS]
+        let mask = self.buckets.len() - 1;
+        &mut self.buckets[hash as usize & mask]
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A flow goes where the machine sends the other half of the conversation from: there is the core that works
 //! on it (receive flow steering, here on the device's side, as Linux's tun does). Flows of which nothing was
-//! sent are spread by their hash. The links between nodes stay in the first pair, where no other core can
-//! delay them.
+//! sent are spread by their hash, unless they are TCP. A node's first core passes those on to their owner. So
+//! no other core can delay a connection that is not its own, or a link between nodes.
 //!
 //! A flow moves only when the machine has taken all of it that its old pair was given, or it would overtake
 //! itself. What the machine has taken is known for what was in a ring at some time, which a mark remembers:
@@ -16,7 +16,10 @@ use crate::frame::Packet;
 
 /// So much of a frame has all headers that tell flows apart: Ethernet, IP with options, ports.
 const BEGINNING_BYTES: usize = 14 + 60 + 4;
+const TCP: u8 = 6;
 const UDP: u8 = 17;
+/// Two flows in one bucket share a pair, so there are many more buckets than flows.
+const BUCKETS: usize = 1 << 16;
 
 /// How far a machine has come in the ring of a pair that it receives from.
 pub(super) trait Progress {
@@ -41,6 +44,8 @@ pub(super) struct Spread {
     /// Among as many pairs as the machine used last.
     pairs: u8,
     steering: Steering,
+    /// For each bucket, the hash of the flow that was last answered.
+    answered: Vec<u32>,
     marks: [Option<Mark>; PAIRS_MAX],
 }
 
@@ -48,7 +53,7 @@ impl Spread {
     pub(super) fn new() -> Spread {
         let hash = Toeplitz::new(&MICROSOFT_KEY);
         let steering = Steering::new(1);
-        Spread { hash, pairs: 1, steering, marks: [None; PAIRS_MAX] }
+        Spread { hash, pairs: 1, steering, answered: Vec::new(), marks: [None; PAIRS_MAX] }
     }
 
     /// The machine uses so many pairs, from the first on. What it used others for is forgotten.
@@ -56,7 +61,9 @@ impl Spread {
         let pairs = u8::try_from(pairs).expect("they are few");
         if self.pairs != pairs {
             self.pairs = pairs;
-            self.steering = Steering::new(pairs);
+            let buckets = if pairs > 1 { BUCKETS } else { 1 };
+            self.steering = Steering::with_buckets(pairs, buckets);
+            self.answered = vec![0; buckets];
             self.marks = [None; PAIRS_MAX];
         }
     }
@@ -99,7 +106,11 @@ impl Spread {
             return;
         }
         if let Some(key) = Spread::key(packet) {
-            self.steering.consumed_on(self.hash.hash_flow(&key.reversed()), core(pair));
+            let hash = self.hash.hash_flow(&key.reversed());
+            self.steering.consumed_on(hash, core(pair));
+            if let Some(answered) = self.answered.get_mut(hash as usize % BUCKETS) {
+                *answered = hash;
+            }
         }
     }
 
@@ -107,6 +118,9 @@ impl Spread {
     pub(super) fn pair_for(&mut self, packet: &Packet<'_, '_>, pairs: &[impl Progress]) -> usize {
         let Some(key) = Spread::key(packet) else { return 0 };
         let hash = self.hash.hash_flow(&key);
+        if key.protocol == TCP && self.answered.get(hash as usize % BUCKETS) != Some(&hash) {
+            self.steering.consumed_on(hash, Core(0));
+        }
         if let Some(Core(old)) = self.steering.holder(hash) {
             self.look(old.into(), &pairs[usize::from(old)]);
         }
@@ -194,13 +208,15 @@ mod tests {
     }
 
     #[test]
-    fn links_stay_in_the_first_pair() {
+    fn links_and_new_connections_go_to_the_first_pair() {
         let mut spread = Spread::new();
         spread.set_pairs(8);
         for node in 1..=32 {
             let mut link = frame(true);
             link[29] = node;
             link[34..38].copy_from_slice(&[7077_u16.to_be_bytes(); 2].concat());
+            assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
+            (link[23], link[35]) = (TCP, 0);
             assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
         }
     }

@@ -221,8 +221,9 @@ fn shards_keep_to_the_node_s_rate_of_traces() {
 
 #[test]
 fn the_tests_of_the_mesh_also_pass_with_shards() {
-    let modules = ["mesh", "mesh_names", "front_door", "calls", "containers::traces"];
-    let filters = modules.map(|it| format!("tests::{it}::"));
+    // The other test of traces needs all its requests on one connection to a container.
+    let prefixes = ["mesh::", "mesh_names::", "front_door::", "calls::", "containers::traces::a_"];
+    let filters = prefixes.map(|it| format!("tests::{it}"));
     for has_queues in ["false", "true"] {
         let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
         let output = tests.env(QUEUES_VARIABLE, has_queues).args(&filters).output().unwrap();

@@ -75,6 +75,8 @@ impl MeshShard {
         let mut network =
             Tcp { streams, callees: &self.callees, detoured: Some(&mut self.detours.encrypted) };
         self.proxy.work(&mut network, &mut self.director, now);
+        // The end of a request changes its label, but may leave no other news.
+        self.director.relabelled().for_each(|id| _ = self.detours.handle_ready(id.other_end()));
         self.director.label_streams(streams);
         self.report_at.get_or_insert(now + REPORT_AFTER);
     }

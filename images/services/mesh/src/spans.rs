@@ -102,6 +102,11 @@ impl Traced {
         Request { inner, spans: None }
     }
 
+    /// The connections that [`Traced::label_streams`] is about to label.
+    pub(super) fn relabelled(&self) -> impl Iterator<Item = StreamId> {
+        self.labels.iter().map(|(id, _)| *id)
+    }
+
     /// Tells containers which requests the proxy has sent them. They get no bytes before that.
     pub(super) fn label_streams(&mut self, streams: &mut dyn Streams) {
         for (id, label) in self.labels.drain(..) {

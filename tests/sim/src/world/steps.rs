@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use kv::KvService;
 use kv::machine::TYPES_VERSION;
-use net::addresses::{GATEWAY_MAC, cluster_mac, node_of_mac};
+use net::addresses::{GATEWAY_MAC, cluster_ip, cluster_mac, node_of_mac};
 use node::{Nic, Node, Output};
 use raft::{Configuration, RaftNode};
 
@@ -118,7 +118,9 @@ impl World {
         let frame = machine.packets.allocate_frame();
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
-        let is_of_client = from.is_none() && bytes.starts_with(&cluster_mac(to).0);
+        let asks_for_address = bytes[0] == 0xff && bytes.ends_with(&cluster_ip(to).octets());
+        let is_of_client =
+            from.is_none() && (asks_for_address || bytes.starts_with(&cluster_mac(to).0));
         if is_of_client && let processor @ 1.. = machine.shards.queue_of(bytes) {
             return self.run_shard(to, processor, |shard| shard.handle_frame(frame, local));
         }

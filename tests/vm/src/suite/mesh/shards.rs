@@ -132,17 +132,17 @@ pub fn relieve_the_first(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// While the leader's shard stands still with requests for it, the leader leads and stores. None of the
+/// While the leader's shard stands still with requests for it, the leader leads and serves new clients of the store.
+/// None of the
 /// requests fails.
 pub fn stall(world: &mut World) -> Result<()> {
     let cluster = &world.boot(&TWO_SHARDS)?;
     let _backend = serve_orders(cluster)?;
     let leader = cluster.leader(None)?;
     cluster.mesh(leader).get("services/orders")?;
-    let (mut clients, mut store) = (connect(cluster, leader)?, cluster.redis(leader)?);
+    let mut clients = connect(cluster, leader)?;
     let term = cluster.raft(leader)?["term"].take();
-    let mut write = || redis::cmd("INCR").arg("a").exec(&mut store);
-    write()?;
+    let write = || anyhow::Ok(redis::cmd("INCR").arg("a").exec(&mut cluster.redis(leader)?)?);
     std::thread::scope(|scope| {
         let requests = scope.spawn(|| load(&mut clients, 8));
         wait::sleep(Duration::from_secs(1))?;
@@ -150,6 +150,7 @@ pub fn stall(world: &mut World) -> Result<()> {
             let started = clock::now();
             while started.elapsed() < Duration::from_secs(5) {
                 write()?;
+                wait::sleep(Duration::from_millis(20))?;
             }
             Ok(())
         })?;
