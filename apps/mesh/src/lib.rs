@@ -13,7 +13,6 @@ extern crate alloc;
 
 pub mod balancer;
 pub mod canary;
-pub mod detector;
 pub mod federation;
 mod grpc;
 pub mod registry;
@@ -21,6 +20,7 @@ pub mod routing;
 mod service_mesh;
 
 pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
+pub use detector;
 pub use meshconfig as config;
 pub use service_mesh::{
     Attempt, Counters, Decisions, Event, Explained, FrontDoor, Host, MESH_PORT, Output,

@@ -1,5 +1,5 @@
-//! The buffers of a pool that are on other processors. They come back without the pool's lock: its owner would
-//! have to wait if the host suspended another processor that held it.
+//! The buffers of a pool that are on other processors. They come back without the pool's lock: its owner
+//! would have to wait if the host suspended another processor that held it.
 
 use alloc::boxed::Box;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};

@@ -1,6 +1,7 @@
 //! Reports about the node, for the shell, as text or JSON.
 
 pub(crate) mod cluster;
+pub(crate) mod keys;
 pub(crate) mod memory;
 pub(crate) mod processors;
 

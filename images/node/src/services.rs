@@ -5,7 +5,6 @@ pub(crate) mod bridge;
 pub(crate) mod cluster;
 #[cfg(any(test, feature = "example"))]
 mod echo;
-pub(crate) mod keys;
 mod running;
 #[cfg(any(test, feature = "example"))]
 mod visits;
@@ -19,7 +18,7 @@ pub(crate) use running::Services;
 /// All services, in the order in which they start.
 pub(crate) const SERVICES: &[&Definition] = &[
     &cluster::DEFINITION,
-    &keys::DEFINITION,
+    &keys_service::DEFINITION,
     &ledger_service::DEFINITION,
     &trace_service::DEFINITION,
     &mesh_service::DEFINITION,

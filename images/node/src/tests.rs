@@ -8,6 +8,7 @@ mod founding;
 mod front_door;
 mod group;
 mod health;
+mod keys;
 mod mesh;
 mod mesh_names;
 mod pacing;

@@ -63,7 +63,7 @@ pub use request::{
     ShellCommand, parse,
 };
 pub use response::{ErrorCode, Response, ServiceError, forbidden, invalid};
-pub use shard::{Letter, Permit, Shard, ShardStart, Window};
+pub use shard::{Letter, Permit, ShardStart, Window};
 pub use slice::Slice;
 pub use start::{
     BootDisk, ImageSlot, Machine, MachineArea, MemorySizes, Start, Started, Stop, Volume,
@@ -117,4 +117,35 @@ pub trait Service: Any {
     /// # Panics
     /// If an invariant is violated, which is a bug.
     fn check_invariants(&self) {}
+}
+
+/// A *shard* of a service. Like the service it has no clock, thread or lock, and it talks to the service only
+/// in letters. It gets some of the connections to the service's ports.
+///
+/// A connection that the shard's own stack cannot make, such as one to a container, stays
+/// [local](StreamId::is_local), and the shard also gets its other end.
+pub trait Shard {
+    /// Takes a letter of the service.
+    fn handle_letter(&mut self, letter: Letter, now: Instant);
+
+    /// Handles the news of a connection, or works with all of them.
+    fn handle_network(&mut self, event: NetworkEvent<'_>, now: Instant);
+
+    /// An outgoing connection is established, or has failed.
+    fn handle_opened(&mut self, id: StreamId, is_open: bool);
+
+    /// Whether it needs a [`NetworkEvent::Relay`].
+    fn wants_relay(&self, now: Instant) -> bool;
+
+    /// A letter for the service, if one is due.
+    fn poll_letter(&mut self, now: Instant) -> Option<Letter>;
+
+    /// When either of those two may have another result.
+    fn poll_timeout(&self, now: Instant) -> Option<Instant>;
+
+    /// Checks its invariants, if [`CHECKS_INVARIANTS`] is set.
+    ///
+    /// # Panics
+    /// If one is violated, which is a bug.
+    fn check_invariants(&self);
 }

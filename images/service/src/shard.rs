@@ -1,44 +1,11 @@
-//! The part of a service that runs on a further processor, with TCP connections of its own.
+//! What a [shard](crate::Shard) starts with, and its letters.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::any::Any;
 
-use base::{Instant, Name, NodeId};
+use base::{Name, NodeId};
 use telemetry::Probe;
-
-use crate::{NetworkEvent, StreamId};
-
-/// A *shard* of a service. Like the service it has no clock, thread or lock, and it talks to the service only
-/// in letters. It gets some of the connections to the service's ports.
-///
-/// A connection that the shard's own stack cannot make, such as one to a container, stays
-/// [local](StreamId::is_local), and the shard also gets its other end.
-pub trait Shard {
-    /// Takes a letter of the service.
-    fn handle_letter(&mut self, letter: Letter, now: Instant);
-
-    /// Handles the news of a connection, or works with all of them.
-    fn handle_network(&mut self, event: NetworkEvent<'_>, now: Instant);
-
-    /// An outgoing connection is established, or has failed.
-    fn handle_opened(&mut self, id: StreamId, is_open: bool);
-
-    /// Whether it needs a [`NetworkEvent::Relay`].
-    fn wants_relay(&self, now: Instant) -> bool;
-
-    /// A letter for the service, if one is due.
-    fn poll_letter(&mut self, now: Instant) -> Option<Letter>;
-
-    /// When either of those two may have another result.
-    fn poll_timeout(&self, now: Instant) -> Option<Instant>;
-
-    /// Checks its invariants, if [`CHECKS_INVARIANTS`](crate::CHECKS_INVARIANTS) is set.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
-    fn check_invariants(&self);
-}
 
 /// What a shard gets when it starts.
 #[derive(Debug)]

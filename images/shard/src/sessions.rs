@@ -68,7 +68,8 @@ impl Sessions {
         has_room
     }
 
-    /// Begins a turn: adds the connections whose wait is over to `touched`, and ends those that take too long.
+    /// Begins a turn: adds the connections whose wait is over to `touched`, and ends those that take too
+    /// long.
     pub(crate) fn review(
         &mut self,
         stack: &mut HostStack,

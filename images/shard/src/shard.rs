@@ -5,19 +5,19 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
-use base::{ClusterId, Duration, Instant, Name, NodeId, Prng};
+use base::{Duration, Instant, Prng};
 use net::addresses::Mac;
 use net::host::{self, HostStack};
 use netio::{FlowKey, FlowTable, NetStatistics};
 use pool::{Frame, Pool};
-use service::{Definition, NetworkEvent, ShardStart, Window};
+use service::{NetworkEvent, ShardStart, Window};
 use telemetry::{Probe, TraceBudget, Tracing};
 use traffic::{Flow, note_flow};
 
 use crate::owners::Owners;
 use crate::parcel::{self, Content, NOTICES_MAX, Orders, Report, TRANSMITTED_MAX};
 use crate::sockets::Sockets;
-use crate::{Figures, Layout, Parcel};
+use crate::{Figures, Parcel, Plan};
 
 /// The figures of a shard with traffic are reported at this interval.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -27,37 +27,6 @@ const RETRY_AFTER: Duration = Duration::from_micros(200);
 const TURNS_MAX: usize = 3;
 /// The stack leaves so many buffers for replies that belong to no connection.
 const SPARE_BUFFERS: usize = 8;
-
-/// What a shard has to know about its node from the start.
-#[derive(Debug)]
-pub struct Context {
-    /// The service, which has [`Definition::start_shard`].
-    pub service: &'static Definition,
-    /// The [networks](Definition::networks) of all services.
-    pub networks: Vec<u8>,
-    /// The cluster, and the node.
-    pub node: (ClusterId, NodeId),
-    /// The node's region.
-    pub region: Option<Name>,
-    /// The node's zone.
-    pub zone: Option<Name>,
-    /// Whether the NIC is the only one, on a routed network.
-    pub is_routed: bool,
-    /// Seed of all randomness in the shard, apart from that of TLS.
-    pub seed: u64,
-}
-
-/// All that a shard is made of. Unlike the shard, it can move to its processor.
-#[derive(Debug)]
-pub struct Plan {
-    pub(crate) processor: usize,
-    pub(crate) layout: Layout,
-    pub(crate) owners: Owners,
-    pub(crate) mac: [u8; 6],
-    pub(crate) pool: Pool,
-    pub(crate) has_queue: bool,
-    pub(crate) context: Context,
-}
 
 /// An action for the caller.
 #[derive(Debug)]

@@ -3,7 +3,10 @@
 use base::Instant;
 use netio::{FlowKey, FlowMetadata, FlowTable};
 
-use crate::views::{P50, P99};
+/// The median, in thousandths.
+pub(crate) const P50: u64 = 500;
+/// The 99th percentile, in thousandths.
+pub(crate) const P99: u64 = 990;
 
 /// Counts a frame for its flow, and as a reply to the flow in the other direction.
 #[inline]

@@ -14,6 +14,7 @@ use pool::Pool;
 use service::Nic;
 use shell::{Listing, Record, Value};
 
+use super::flow::{P50, P99};
 use super::plan::ClassPlan;
 use super::{Flow, Gate, Latencies, Traffic, plan};
 
@@ -70,11 +71,6 @@ pub const CLASS_FIGURES: [ClassFigure; 5] = [
         it.passed_over
     }),
 ];
-
-/// The median, in thousandths.
-pub(crate) const P50: u64 = 500;
-/// The 99th percentile, in thousandths.
-pub(crate) const P99: u64 = 990;
 
 /// The names of the NICs.
 pub const NICS: [&str; 2] = ["cluster", "outside"];

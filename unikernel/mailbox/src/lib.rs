@@ -28,8 +28,8 @@ pub struct Mailbox<T> {
     bell: Bell,
 }
 
-/// Tells senders whether a receiver has to be woken. Each side writes and then reads what the other writes, so
-/// at least one of them sees both.
+/// Tells senders whether a receiver has to be woken. Each side writes and then reads what the other writes,
+/// so at least one of them sees both.
 #[derive(Debug, Default)]
 pub struct Bell {
     is_armed: AtomicBool,

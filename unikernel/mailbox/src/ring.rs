@@ -1,4 +1,5 @@
-//! Rings between all pairs of some processors. Each ring has one sender and one receiver, and keeps its order.
+//! Rings between all pairs of some processors. Each ring has one sender and one receiver, and keeps its
+//! order.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

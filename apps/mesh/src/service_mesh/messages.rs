@@ -119,7 +119,8 @@ impl ServiceMesh {
                     Some(name) => hosts.find(name.as_str()).map_or(0, |slot| count(&hosts[slot])),
                     None => hosts.iter().map(count).sum(),
                 };
-                // That includes the attempts of shards, unless their instance was gone when they were reported.
+                // That includes the attempts of shards, unless their instance was gone when they were
+                // reported.
                 known.max(shards::draining(followers, service, id))
             });
         }

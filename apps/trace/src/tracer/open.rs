@@ -91,8 +91,8 @@ impl Tracer {
         self.opened -= 1;
     }
 
-    /// Takes over a request that the tracer of another processor has opened, and counts it for the sampling of
-    /// an operation. `is_requested` says whether its parent was sampled.
+    /// Takes over a request that the tracer of another processor has opened, and counts it for the sampling
+    /// of an operation. `is_requested` says whether its parent was sampled.
     pub fn adopt(
         &mut self,
         span: &mut OpenSpan,

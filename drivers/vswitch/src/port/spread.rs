@@ -216,7 +216,7 @@ mod tests {
             link[29] = node;
             link[34..38].copy_from_slice(&[7077_u16.to_be_bytes(); 2].concat());
             assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
-            (link[23], link[35]) = (TCP, 0);
+            link[23] = TCP;
             assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
         }
     }

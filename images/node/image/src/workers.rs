@@ -1,5 +1,5 @@
-//! Runs the node's jobs and shards on the further processors. Each has a mailbox in each direction, and at most
-//! one job.
+//! Runs the node's jobs and shards on the further processors. Each has a mailbox in each direction, and at
+//! most one job.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -13,7 +13,7 @@ use super::console::Terminal;
 use super::waiting::{GRACE, Pending};
 use super::{Node, Requester};
 use crate::commands::Printout;
-use crate::services::{self, Admitted, cluster, keys};
+use crate::services::{self, Admitted, cluster};
 use crate::state::Serving;
 use crate::{commands, metrics};
 
@@ -180,7 +180,7 @@ impl Node {
                 *response
             }
             Response::StoredKeys(arguments) => {
-                keys::listing::page(&arguments, &pending.caller, self.state.machine())
+                crate::reports::keys::page(&arguments, &pending.caller, self.state.machine())
             }
             response => response,
         };

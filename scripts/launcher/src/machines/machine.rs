@@ -38,8 +38,8 @@ fn quoted(path: &Path) -> String {
     path.to_string_lossy().replace(',', ",,")
 }
 
-/// The command that starts a node's machine in the cluster's folder. `taps` are the open queues of a TAP device
-/// for [`Net::Bridge`]; `contact` is the member that a joining node asks.
+/// The command that starts a node's machine in the cluster's folder. `taps` are the open queues of a TAP
+/// device for [`Net::Bridge`]; `contact` is the member that a joining node asks.
 pub fn command(
     cluster: &Local,
     node: u16,

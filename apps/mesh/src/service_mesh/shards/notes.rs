@@ -95,7 +95,8 @@ impl ServiceMesh {
             })
         }));
         let journal = self.journal.get_or_insert_default();
-        (journal.is_urgent, journal.was_draining) = (false, !draining.is_empty());
+        journal.is_urgent = false;
+        journal.was_draining = !draining.is_empty();
         self.full.clear();
         let (notes, counters) = (take(&mut journal.notes), take(&mut self.counters));
         Report { notes, counters, version: self.synchronizer.version, draining }

@@ -62,8 +62,11 @@ impl End {
     pub(super) fn handle_segment(&mut self, segment: Segment, channel: &mut Channel) {
         match segment {
             Segment::Open(_) => {}
-            // Until now, the other end could not take a label.
-            Segment::Opened => (self.must_accept, self.label) = (true, None),
+            Segment::Opened => {
+                self.must_accept = true;
+                // Until now, the other end could not take a label.
+                self.label = None;
+            }
             Segment::Label(bytes) => self.label = Label::decode(&bytes).ok(),
             Segment::Data(bytes) if self.backlog.is_empty() => self.backlog = bytes.into(),
             Segment::Data(bytes) => self.backlog.extend(bytes),

@@ -1,5 +1,5 @@
-//! The spans of shards. A shard opens them, and so decides whether they are sampled, with a recent copy of the
-//! node's samplers. The first processor ends them, so the node has one flight recorder and one set of
+//! The spans of shards. A shard opens them, and so decides whether they are sampled, with a recent copy of
+//! the node's samplers. The first processor ends them, so the node has one flight recorder and one set of
 //! histograms.
 
 use alloc::boxed::Box;

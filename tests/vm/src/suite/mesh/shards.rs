@@ -132,9 +132,8 @@ pub fn relieve_the_first(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// While the leader's shard stands still with requests for it, the leader leads and serves new clients of the store.
-/// None of the
-/// requests fails.
+/// While the leader's shard stands still with requests for it, the leader leads and serves new clients of the
+/// store. None of the requests fails.
 pub fn stall(world: &mut World) -> Result<()> {
     let cluster = &world.boot(&TWO_SHARDS)?;
     let _backend = serve_orders(cluster)?;

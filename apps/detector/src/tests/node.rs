@@ -9,15 +9,13 @@ use base::limits::{
 };
 use base::{Duration, Instant, Prng};
 
-use crate::config::HealthStatus::{Degraded, Healthy, Unhealthy};
-use crate::config::{HealthCheck, InstanceKey};
-use crate::detector::fitness::Role;
-use crate::detector::message::{CAUSES, Cause, Message, ReportKind, Request, Vote};
-use crate::detector::simulation::cluster::{
-    CRASHED, Cluster, HUNG, WORKING, name, node_id, registered,
-};
-use crate::detector::table::Entry;
-use crate::detector::{Detector, Output, Reason, Ticket};
+use crate::fitness::Role;
+use crate::message::{CAUSES, Cause, Message, ReportKind, Request, Vote};
+use crate::simulation::cluster::{CRASHED, Cluster, HUNG, WORKING, name, node_id, registered};
+use crate::table::Entry;
+use crate::{Detector, Output, Reason, Ticket};
+use meshconfig::HealthStatus::{Degraded, Healthy, Unhealthy};
+use meshconfig::{HealthCheck, InstanceKey};
 
 const KEY: InstanceKey = InstanceKey(0);
 const START: Instant = Instant::ORIGIN;

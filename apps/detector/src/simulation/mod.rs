@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant};
 
-use crate::config::{HealthCheck, HealthStatus};
 use cluster::{CRASHED, Cluster, HUNG, Node, WORKING};
+use meshconfig::{HealthCheck, HealthStatus};
 
 /// A failed instance that a node does not find unhealthy after this time is a miss. An instance that works
 /// again has as long until it counts as a false positive.

@@ -2,9 +2,9 @@
 
 use base::Duration;
 
-use crate::config::HealthCheck;
-use crate::detector::simulation::NodeFault::{self, Blindness, Crash, Starvation};
-use crate::detector::simulation::{Accuracy, DEADLINE, Scenario, run};
+use crate::simulation::NodeFault::{self, Blindness, Crash, Starvation};
+use crate::simulation::{Accuracy, DEADLINE, Scenario, run};
+use meshconfig::HealthCheck;
 
 fn scenario(nodes: usize, loss_percent: u64, faults: &[NodeFault]) -> Scenario {
     Scenario {

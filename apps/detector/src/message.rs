@@ -9,7 +9,7 @@ use base::limits::{CLUSTER_NODES_MAX, MESH_HEALTH_ITEMS_MAX, MESH_HEALTH_MESSAGE
 
 use super::Reason;
 use super::fitness::Role;
-use crate::config::{HealthStatus, InstanceKey};
+use meshconfig::{HealthStatus, InstanceKey};
 
 const PAGE_HEADER_BYTES: usize = 17;
 const VOTE_BYTES: usize = 8;

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use base::{Instant, NodeId};
 
-use crate::config::{HealthStatus, InstanceKey, Name};
+use meshconfig::{HealthStatus, InstanceKey, Name};
 
 /// Identifies a probe in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

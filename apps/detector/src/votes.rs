@@ -10,7 +10,7 @@ use super::message::{Message, Vote};
 use super::peers::{SELF, Slot, bit, slots};
 use super::table::{Alert, Entry};
 use super::{Detector, Output};
-use crate::config::{HealthStatus, InstanceKey};
+use meshconfig::{HealthStatus, InstanceKey};
 
 /// The majority of two or three witnesses.
 const QUORUM: u32 = 2;

@@ -5,7 +5,7 @@ use alloc::string::ToString;
 
 use base::{Duration, LogIndex, limits};
 use bytes::Bytes;
-use kv::command::{Expiry, SetCondition};
+use kvproto::command::{Expiry, SetCondition};
 use net::http::{self, Request};
 use service::query::{number, parameters, seconds};
 use service::{ErrorCode, RouteArguments, ServiceError, invalid, parse};

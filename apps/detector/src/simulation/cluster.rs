@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use base::limits::{MESH_HEALTH_MESSAGE_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX};
 use base::{Duration, Instant, NodeId, Prng};
 
-use crate::config::{HealthCheck, HealthStatus, InstanceKey, Name, Registered, ServiceInstance};
-use crate::detector::{Detector, Output, ProbeResult, Reason, Ticket};
+use crate::{Detector, Output, ProbeResult, Reason, Ticket};
+use meshconfig::{HealthCheck, HealthStatus, InstanceKey, Name, Registered, ServiceInstance};
 
 /// A probe needs a SYN, its acknowledgement, a request and a response.
 const PROBE_SEGMENTS: usize = 4;

@@ -1,9 +1,10 @@
 //! The key-value store for HTTP clients and the shell. Redis clients talk to `apps/kv` directly.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 mod arguments;
-pub(crate) mod listing;
-#[cfg(test)]
-mod tests;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,9 +12,9 @@ use alloc::vec::Vec;
 
 use base::Instant;
 use bytes::Bytes;
-use kv::Reply;
-use kv::command::versions;
-use kv::command::{Command, Read, permission_of};
+use kvproto::Reply;
+use kvproto::command::versions;
+use kvproto::command::{Command, Read, permission_of};
 use service::{
     Definition, Effect, ErrorCode, Event, Outcome, Owner, Request, RequestId, Response, Route,
     Service, ServiceError, ShellCommand, Ticket,
@@ -22,7 +23,7 @@ use telemetry::Page;
 use wire::ServiceId;
 
 /// Everything that leads to the service.
-pub(crate) const DEFINITION: Definition = Definition {
+pub const DEFINITION: Definition = Definition {
     shell: &[
         ShellCommand::new("kv get", "KEY", &Operation::ShellGet, "read a value")
             .needing(permission_of("get")),

@@ -11,7 +11,7 @@ use super::schedule::Flight;
 use super::table::{Alert, Entry, NEVER};
 use super::votes::severity;
 use super::{Detector, ProbeResult, Reason, Ticket};
-use crate::config::{HealthStatus, InstanceKey};
+use meshconfig::{HealthStatus, InstanceKey};
 
 /// The least number of ticks between two suspicions of an instance, and from a probe to one on request.
 const REQUEST_GAP_TICKS: u16 = 4;

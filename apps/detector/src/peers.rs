@@ -7,7 +7,7 @@ use base::NodeId;
 use base::limits::CLUSTER_NODES_MAX;
 
 use super::table::Table;
-use crate::config::{HealthStatus, InstanceKey};
+use meshconfig::{HealthStatus, InstanceKey};
 
 /// The index of a member. It has a meaning only on this node.
 pub type Slot = usize;

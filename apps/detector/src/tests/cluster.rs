@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 
 use base::Duration;
 
-use crate::config::HealthStatus::{self, Degraded, Healthy, Unhealthy};
-use crate::config::{HealthCheck, InstanceKey};
-use crate::detector::simulation::cluster::{
-    CRASHED, Cluster, HUNG, WORKING, name, node_id, registered,
-};
-use crate::detector::{Detector, ProbeResult, Reason};
+use crate::simulation::cluster::{CRASHED, Cluster, HUNG, WORKING, name, node_id, registered};
+use crate::{Detector, ProbeResult, Reason};
+use meshconfig::HealthStatus::{self, Degraded, Healthy, Unhealthy};
+use meshconfig::{HealthCheck, InstanceKey};
 
 fn cluster(nodes: usize, instances: usize) -> Cluster {
     let mut cluster = Cluster::new(1, nodes, instances, &HealthCheck::default());

@@ -11,6 +11,10 @@
 //!   ones fetches them again.
 //!
 //! The detector knows no addresses. Its caller runs the probes and carries the messages.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 mod checks;
 mod fitness;
@@ -33,10 +37,10 @@ use base::codec::DecodeError;
 use base::limits::MESH_PROBES_IN_FLIGHT_MAX;
 use base::{Duration, Instant, NodeId, Prng};
 
-use crate::config::{HealthCheck, HealthStatus, InstanceKey, Name, Registered};
 use checks::Requests;
 use fitness::Fitness;
 use liveness::RollCall;
+use meshconfig::{HealthCheck, HealthStatus, InstanceKey, Name, Registered};
 use message::Message;
 use peers::{Peers, SELF, Slot, bit, slots};
 use schedule::Schedule;

@@ -15,7 +15,7 @@ use base::limits::{
 
 use super::table::{NEVER, Sweep, Table};
 use super::{Detector, Output, Ticket};
-use crate::config::InstanceKey;
+use meshconfig::InstanceKey;
 
 /// The number of probes in each tick that a lane leaves to each later one.
 const RESERVE: u32 = 8;

@@ -6,7 +6,7 @@ use base::limits::{MESH_INSTANCES_MAX, MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES
 
 use super::peers::{Slot, bit};
 use super::{Reason, TICK_MS};
-use crate::config::{HealthCheck, HealthStatus, InstanceKey, Name, Registered};
+use meshconfig::{HealthCheck, HealthStatus, InstanceKey, Name, Registered};
 
 /// The tick of a probe that is not planned.
 pub const NEVER: u32 = u32::MAX;
