@@ -70,7 +70,8 @@ interface Reports {
   "/v1/log": (Numbers<"number" | "at_ms"> & Texts<"level" | "service" | "text">)[];
   "/v1/processors": {
     uptime_ms: number;
-    processors: (Numbers<"processor" | "busy_ms" | "jobs" | "flows"> & MaybeNumbers<"queue" | "received" | "passed">)[];
+    processors: (Numbers<"processor" | "busy_ms" | "jobs" | "flows"> &
+      MaybeNumbers<"queue" | "received" | "passed">)[];
   };
   "/v1/raft/status": Texts<"role" | "health"> &
     Numbers<"term" | "commit_index" | "last_index"> & {

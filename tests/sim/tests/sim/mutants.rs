@@ -182,7 +182,8 @@ fn a_watch_that_goes_back_after_a_snapshot() {
 fn every_bug_has_a_test() {
     let source = include_str!("mutants.rs");
     for bug in Bug::all() {
-        assert!(source.contains(&format!("Mutant::{})", bug.name())), "{bug:?}");
+        let spellings = [format!("Mutant::{})", bug.name()), format!("Bug::{},", bug.name())];
+        assert!(spellings.iter().any(|it| source.contains(it)), "{bug:?}");
     }
     assert!(Bug::parse("votetwice").is_some());
 }
