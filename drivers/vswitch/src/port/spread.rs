@@ -2,8 +2,9 @@
 //!
 //! A flow goes where the machine sends the other half of the conversation from: there is the core that works
 //! on it (receive flow steering, here on the device's side, as Linux's tun does). Flows of which nothing was
-//! sent are spread by their hash, unless they are TCP. A node's first core passes those on to their owner. So
-//! no other core can delay a connection that is not its own, or a link between nodes.
+//! sent are spread by their hash, unless they are TCP. A node's first core passes those on to their owner.
+//! All that only a node's first core handles stays in the first pair: links, DNS, and what has no ports, such
+//! as the pings by which the gateway paces all clients. So no other core can delay what is not its own.
 //!
 //! A flow moves only when the machine has taken all of it that its old pair was given, or it would overtake
 //! itself. What the machine has taken is known for what was in a ring at some time, which a mark remembers:
@@ -18,6 +19,7 @@ use crate::frame::Packet;
 const BEGINNING_BYTES: usize = 14 + 60 + 4;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+const DNS_PORT: u16 = 53;
 /// Two flows in one bucket share a pair, so there are many more buckets than flows.
 const BUCKETS: usize = 1 << 16;
 
@@ -96,8 +98,10 @@ impl Spread {
     fn key(packet: &Packet<'_, '_>) -> Option<FlowKey> {
         let mut beginning = [0; BEGINNING_BYTES];
         let count = packet.content.read(&mut beginning);
-        let is_link = |key: &FlowKey| key.protocol == UDP && key.ports.is_some_and(|(a, b)| a == b);
-        FlowKey::of_beginning(&beginning[..count]).filter(|key| !is_link(key))
+        FlowKey::of_beginning(&beginning[..count]).filter(|key| match (key.protocol, key.ports) {
+            (UDP, Some((from, to))) => from != to && from != DNS_PORT && to != DNS_PORT,
+            (_, ports) => ports.is_some(),
+        })
     }
 
     /// The machine has sent this frame from a pair, which may be one in which it receives nothing.
@@ -218,6 +222,22 @@ mod tests {
             assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
             link[23] = TCP;
             assert_eq!(with_packet(&mut link, |packet| spread.pair_for(packet, &TAKEN)), 0);
+        }
+    }
+
+    #[test]
+    fn pings_and_dns_go_to_the_first_pair() {
+        const ICMP: u8 = 1;
+        let mut spread = Spread::new();
+        spread.set_pairs(8);
+        for host in 1..=32 {
+            for (protocol, from, to) in [(ICMP, 1, 2), (UDP, DNS_PORT, 2), (UDP, 1, DNS_PORT)] {
+                let mut frame = frame(true);
+                frame[23] = protocol;
+                frame[29] = host;
+                frame[34..38].copy_from_slice(&[from, to].map(u16::to_be_bytes).concat());
+                assert_eq!(with_packet(&mut frame, |packet| spread.pair_for(packet, &TAKEN)), 0);
+            }
         }
     }
 
