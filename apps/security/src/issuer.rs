@@ -67,6 +67,30 @@ struct Derived {
     anchors: Option<Vec<Certificate>>,
 }
 
+/// A certificate that has yet to be signed, which takes milliseconds. Any processor can do that.
+#[derive(Clone, Debug)]
+pub struct Draft {
+    authority: Authority,
+    endorsement: Option<Certificate>,
+    key: Key,
+    names: Vec<Name>,
+    /// In seconds since 1970.
+    validity: RangeInclusive<u64>,
+}
+
+impl Draft {
+    /// Signs the certificate, and returns its chain.
+    pub(crate) fn sign(&self) -> Vec<Certificate> {
+        let leaf = self.authority.issue(&self.key, &self.names, &self.validity);
+        [leaf].into_iter().chain(self.endorsement.clone()).collect()
+    }
+
+    /// Signs the certificate, and returns its chain and its key in PEM.
+    pub fn sign_as_pem(&self) -> String {
+        self.sign().iter().map(Certificate::to_pem).collect::<String>() + &self.key.to_pem()
+    }
+}
+
 impl Issuer {
     /// An issuer for the initial state.
     pub fn new(key: SealingKey, random: Random) -> Issuer {
@@ -163,15 +187,15 @@ impl Issuer {
         })
     }
 
-    /// An identity of this node with these names, for the current period.
+    /// An identity of this node with these names, for the current period. Its first handshake signs it.
     pub fn identity(&mut self, names: &[Name]) -> Identity {
         let own = self.derived().own.clone();
         let end = self.fresh.end;
         let first = end.saturating_sub(LIFETIME / 2 + BACKDATED).saturating_sub(self.spread.behind);
         let last =
             end.saturating_add(LIFETIME / 2).saturating_add(self.spread.ahead.min(AHEAD_MAX));
-        let validity = first..=last;
-        Identity::new(&self.chain(&own, names, &validity), own)
+        let draft = self.draft(own.clone(), names.into(), first..=last);
+        Identity::deferred(move || draft.sign(), own)
     }
 
     /// The host names and addresses that the owner has given to all nodes.
@@ -193,24 +217,24 @@ impl Issuer {
         )
     }
 
-    /// Issues a new key for a service, valid for a day from this date. Returns the chain and the key in PEM.
-    pub fn issue_for(&mut self, service: &base::Name, unix_seconds: u64) -> String {
+    /// The certificate of a new key for a service, valid for a day from this date.
+    pub fn draft_for(&mut self, service: &base::Name, unix_seconds: u64) -> Draft {
         let uri = self.uri(&[SERVICE_PATH, service.as_str()].concat());
         let validity = unix_seconds.saturating_sub(HOUR)..=unix_seconds.saturating_add(DAY);
         let key = Key::of_secret(self.random.bytes());
-        let chain = self.chain(&key, &[Name::Uri(uri)], &validity);
-        chain.iter().map(Certificate::to_pem).collect::<String>() + &key.to_pem()
+        self.draft(key, [Name::Uri(uri)].into(), validity)
     }
 
-    /// The certificates for a key, valid for these seconds since 1970.
-    pub(crate) fn chain(
+    /// The certificate for a key, valid for these seconds since 1970.
+    pub(crate) fn draft(
         &mut self,
-        key: &Key,
-        names: &[Name],
-        validity: &RangeInclusive<u64>,
-    ) -> Vec<Certificate> {
+        key: Key,
+        names: Vec<Name>,
+        validity: RangeInclusive<u64>,
+    ) -> Draft {
         let Derived { authority, endorsement, .. } = self.derived();
-        [authority.issue(key, names, validity)].into_iter().chain(endorsement.clone()).collect()
+        let (authority, endorsement) = (authority.clone(), endorsement.clone());
+        Draft { authority, endorsement, key, names, validity }
     }
 
     /// The certificates of the authorities.

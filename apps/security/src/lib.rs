@@ -30,7 +30,7 @@ pub use additions::{Additions, OutsideAuthority};
 pub use audit::{Anchor, Head, RECORDS_KEPT, Record, Trail};
 pub use change::{Action, Change, Refused};
 pub use front_door::FrontDoor;
-pub use issuer::{Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH, Spread};
+pub use issuer::{Draft, Issuer, NODE_HOST, PROXY_PATH, SERVICE_PATH, Spread};
 pub use resealing::Resealed;
 pub use state::{
     Authorities, CERTIFICATES_MAX_BYTES, Members, Origin, OwnCertificate, SECRET_MAX_BYTES,

@@ -118,8 +118,9 @@ fn clients_of_either_authority_are_served_during_a_rotation() {
     let mut step = |action| {
         apply(&mut state, action).unwrap();
         issuer.set_state(&Arc::new(state.clone()));
-        let chain =
-            issuer.chain(&Key::of_secret([2; 32]), &[Name::Host("a".into())], &(0..=u64::MAX));
+        let chain = issuer
+            .draft(Key::of_secret([2; 32]), vec![Name::Host("a".into())], 0..=u64::MAX)
+            .sign();
         (chain, issuer.anchors().to_vec())
     };
     let steps = [Action::Retire, rotation(b"1", None), rotation(b"2", None), Action::Retire];

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
+use once_cell::race::OnceBox;
 use p256::ecdsa::signature::Signer as _;
 use p256::pkcs8::{DecodePrivateKey, EncodePrivateKey, ObjectIdentifier, PrivateKeyInfoRef};
 use rustls::pki_types::pem::PemObject;
@@ -27,19 +28,24 @@ pub struct Key(Curve);
 
 #[derive(Clone)]
 enum Curve {
-    P256(p256::ecdsa::SigningKey),
-    P384(Arc<P384Key>),
+    P256(Arc<Pair<p256::SecretKey, p256::ecdsa::SigningKey>>),
+    P384(Arc<Pair<p384::SecretKey, p384::ecdsa::SigningKey>>),
 }
 
-struct P384Key {
-    secret: p384::SecretKey,
-    /// Derived at the first use. That takes as long as a signature, and a node opens all its keys at once.
-    signing: spin::Once<p384::ecdsa::SigningKey>,
+struct Pair<Secret, Signing> {
+    secret: Secret,
+    /// Derived by the processor that first uses it, because that takes as long as a signature. Two processors
+    /// may both derive it, so that neither waits for the other.
+    signing: OnceBox<Signing>,
 }
 
-impl P384Key {
-    fn signing(&self) -> &p384::ecdsa::SigningKey {
-        self.signing.call_once(|| (&self.secret).into())
+impl<Secret, Signing: for<'a> From<&'a Secret>> Pair<Secret, Signing> {
+    fn new(secret: Secret) -> Arc<Self> {
+        Arc::new(Pair { secret, signing: OnceBox::new() })
+    }
+
+    fn signing(&self) -> &Signing {
+        self.signing.get_or_init(|| Box::new((&self.secret).into()))
     }
 }
 
@@ -61,17 +67,17 @@ impl Key {
     }
 
     fn of_p256(secret: p256::SecretKey) -> Key {
-        Key(Curve::P256(secret.into()))
+        Key(Curve::P256(Pair::new(secret)))
     }
 
     fn of_p384(secret: p384::SecretKey) -> Key {
-        Key(Curve::P384(Arc::new(P384Key { secret, signing: spin::Once::new() })))
+        Key(Curve::P384(Pair::new(secret)))
     }
 
     /// The secret bytes: 32 for P-256, and 48 for P-384.
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(match &self.0 {
-            Curve::P256(key) => key.to_bytes().to_vec(),
+            Curve::P256(key) => key.secret.to_bytes().to_vec(),
             Curve::P384(key) => key.secret.to_bytes().to_vec(),
         })
     }
@@ -116,7 +122,7 @@ impl Key {
     /// Never: every key can be encoded.
     pub fn to_pem(&self) -> String {
         let der = match &self.0 {
-            Curve::P256(key) => p256::SecretKey::from(key).to_pkcs8_der(),
+            Curve::P256(key) => key.secret.to_pkcs8_der(),
             Curve::P384(key) => key.secret.to_pkcs8_der(),
         };
         to_pem("PRIVATE KEY", der.expect("a key can be encoded").as_bytes())
@@ -125,7 +131,9 @@ impl Key {
     /// The public key, uncompressed.
     pub(crate) fn public(&self) -> Vec<u8> {
         match &self.0 {
-            Curve::P256(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
+            Curve::P256(key) => {
+                key.signing().verifying_key().to_sec1_point(false).as_bytes().into()
+            }
             Curve::P384(key) => {
                 key.signing().verifying_key().to_sec1_point(false).as_bytes().into()
             }
@@ -158,7 +166,7 @@ impl Key {
     /// Signs a message for a JSON Web Signature with `ES256`. Returns `None` unless the key is of P-256.
     pub fn sign_es256(&self, message: &[u8]) -> Option<Vec<u8>> {
         let Curve::P256(key) = &self.0 else { return None };
-        let signature: p256::ecdsa::Signature = key.sign(message);
+        let signature: p256::ecdsa::Signature = key.signing().sign(message);
         Some(signature.to_bytes().to_vec())
     }
 
@@ -166,7 +174,7 @@ impl Key {
     pub(crate) fn signature(&self, message: &[u8]) -> Vec<u8> {
         match &self.0 {
             Curve::P256(key) => {
-                let signature: p256::ecdsa::Signature = key.sign(message);
+                let signature: p256::ecdsa::Signature = key.signing().sign(message);
                 signature.to_der().as_bytes().into()
             }
             Curve::P384(key) => {

@@ -49,7 +49,7 @@ fn draw() -> Result<[u8; KEY_BYTES], GetRandomFailed> {
     with_shared(|it| it.random.as_mut().map(Random::bytes)).ok_or(GetRandomFailed)
 }
 
-/// Notes that a signature of P-384 or RSA is made or verified.
+/// Notes that a signature of P-384 or RSA is made or verified, or that a certificate is issued.
 pub(crate) fn note_slow_signature() {
     with_shared(|it| it.has_slow_signature = true);
 }

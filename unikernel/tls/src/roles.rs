@@ -1,11 +1,13 @@
 //! What servers and clients show, and what they accept.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use crypto::Random;
+use once_cell::race::OnceBox;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, UnbufferedClientConnection};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -21,19 +23,57 @@ use rustls::{
 use crate::chain::{ChainCheck, Purpose};
 use crate::handshake::Side;
 use crate::issuing::{USER_NAME, distinguished_name};
-use crate::provider::{Environment, provider, with_random};
+use crate::provider::{Environment, note_slow_signature, provider, with_random};
 use crate::signatures::SIGNATURES;
 use crate::{Certificate, Error, Key, Name, Session};
 
 /// A secret key with its chain of certificates, which a server or a client shows to its peer.
 #[derive(Clone)]
-pub struct Identity(Arc<CertifiedKey>);
+pub struct Identity(Source);
+
+#[derive(Clone)]
+enum Source {
+    Signed(Arc<CertifiedKey>),
+    Deferred(Arc<Deferred>),
+}
+
+struct Deferred {
+    key: Key,
+    sign: Box<dyn Fn() -> Vec<Certificate> + Send + Sync>,
+    /// Two processors may both sign, so that neither waits for the other.
+    signed: OnceBox<Arc<CertifiedKey>>,
+}
+
+fn certify(chain: &[Certificate], key: Key) -> Arc<CertifiedKey> {
+    let chain = chain.iter().map(|it| it.der().into_owned()).collect();
+    Arc::new(CertifiedKey::new(chain, Arc::new(key)))
+}
 
 impl Identity {
     /// Makes an identity. The first certificate of `chain` must be the one for `key`, which is not checked.
     pub fn new(chain: &[Certificate], key: Key) -> Identity {
-        let chain = chain.iter().map(|it| it.der().into_owned()).collect();
-        Identity(Arc::new(CertifiedKey::new(chain, Arc::new(key))))
+        Identity(Source::Signed(certify(chain, key)))
+    }
+
+    /// An identity whose chain `sign` makes in the first step of a handshake that needs it, and so on the
+    /// processor that runs that step.
+    pub fn deferred(
+        sign: impl Fn() -> Vec<Certificate> + Send + Sync + 'static,
+        key: Key,
+    ) -> Identity {
+        let deferred = Deferred { key, sign: Box::new(sign), signed: OnceBox::new() };
+        Identity(Source::Deferred(Arc::new(deferred)))
+    }
+
+    fn certified(&self) -> Arc<CertifiedKey> {
+        let certified = match &self.0 {
+            Source::Signed(certified) => certified,
+            Source::Deferred(it) => it.signed.get_or_init(|| {
+                note_slow_signature();
+                Box::new(certify(&(it.sign)(), it.key.clone()))
+            }),
+        };
+        certified.clone()
     }
 }
 
@@ -45,7 +85,7 @@ impl fmt::Debug for Identity {
 
 impl ResolvesClientCert for Identity {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.clone())
+        Some(self.certified())
     }
 
     fn has_certs(&self) -> bool {
@@ -66,7 +106,7 @@ impl ResolvesServerCert for IdentityByHost {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let host = hello.server_name().unwrap_or_default();
         let found = self.hosts.iter().find(|(name, _)| Name::includes_host(name, host));
-        Some(found.map_or(&self.fallback, |(_, identity)| identity).0.clone())
+        Some(found.map_or(&self.fallback, |(_, identity)| identity).certified())
     }
 }
 

@@ -336,3 +336,28 @@ fn files_from_windows_are_read_whole() {
         assert!(chain[0].has_key(&Key::parse(bytes).unwrap()));
     }
 }
+
+#[test]
+fn a_deferred_certificate_is_signed_once_in_a_step_of_the_first_handshake() {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    static SIGNED: AtomicUsize = AtomicUsize::new(0);
+    let sign = || {
+        SIGNED.fetch_add(1, Relaxed);
+        vec![Authority::new(key(1)).issue(&key(9), &[host("a")], &(NOW..=NOW))]
+    };
+    let server = Server::new(Identity::deferred(sign, key(9)), vec![], &[], &[]);
+    let client = client(&Authority::new(key(1)));
+    let expected = Expected { host: "a".into(), uri: None };
+    let mut hello = client.connect(expected, NOW, Random::predictable(1)).unwrap();
+    hello.advance().unwrap();
+    let mut session = server.accept(Random::predictable(2));
+    let mut rest = hello.output();
+    while let count @ 1.. = session.receive(rest) {
+        rest = &rest[count..];
+    }
+    assert_eq!((rest.len(), SIGNED.load(Relaxed)), (0, 0));
+    session.advance().unwrap();
+    assert_eq!((SIGNED.load(Relaxed), session.was_slow()), (1, true));
+    connect(&client, &server, ("a", None), NOW).unwrap();
+    assert_eq!(SIGNED.load(Relaxed), 1);
+}

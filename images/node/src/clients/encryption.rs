@@ -327,7 +327,7 @@ impl Clients {
         let encryption = &mut self.encryption;
         let date = encryption.renew(now);
         let client_hello = encryption.identities.client_hellos.remove(&socket.into());
-        // The step counts only for a service, for which it may have to issue a certificate.
+        // The step counts only for a service, for which it may have to open the owner's certificates.
         encryption.turn.steps -= usize::from(client_hello.is_none());
         let session = match client_hello {
             Some(it) => encryption

@@ -34,7 +34,13 @@ const fn item(method: &'static str, path: &'static str, operation: &'static Oper
 
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
-    capabilities: &[Capability::Audit, Capability::Network, Capability::Secrets],
+    capabilities: &[
+        Capability::Audit,
+        Capability::Network,
+        Capability::Secrets,
+        Capability::Slice,
+        Capability::Workers,
+    ],
     machine: Some(SECURITY_MACHINE),
     redis: &[RedisCommand {
         spec: Spec::of_service("acl", -2, ACL, "server", "Manage users"),
@@ -138,8 +144,7 @@ pub const DEFINITION: Definition = Definition {
             parameters(request, &["after"])
         }),
         item("GET", "/v1/security/refusals", &Operation::Inspect(Query::Refusals)),
-        item("POST", "/v1/identities/NAME", &Operation::Query(Query::Identity))
-            .needing(Permission::ANY),
+        item("POST", "/v1/identities/NAME", &Operation::Identity).needing(Permission::ANY),
         item("GET", "/v1/users", &Operation::Query(Query::Users)),
         item("GET", "/v1/users/NAME", &Operation::Query(Query::User)),
         Route::new(

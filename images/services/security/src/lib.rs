@@ -11,6 +11,7 @@ mod confirming;
 mod definition;
 mod fetch;
 mod front_door;
+mod identities;
 mod operation;
 mod ordering;
 mod redis;
@@ -38,6 +39,7 @@ use changes::Applied;
 use chores::Chores;
 use confirming::Confirmations;
 pub use definition::{DEFINITION, MACHINE, VERSION};
+use identities::Identities;
 use operation::{AclCommand, Operation, Query, Request, Update};
 use refusals::Refusals;
 
@@ -56,6 +58,10 @@ enum Pending {
     Update(Update),
     /// The request waits until the new key of this node is on its disk.
     Key,
+    /// The request for an identity waits for this node to catch up with the log.
+    Identity(Request),
+    /// The request for an identity waits for its certificate.
+    Signature,
 }
 
 /// What a node can only do with its link key.
@@ -82,6 +88,7 @@ struct Security {
     /// The requests that wait. The ticket of each is the number of its ID.
     pending: LiteMap<RequestId, Pending>,
     confirmations: Confirmations,
+    identities: Identities,
     chores: Chores,
     orders: ordering::Orders,
     refusals: Refusals,
@@ -106,6 +113,7 @@ impl Security {
             origin_unix_ms: start.wall_ms,
             pending: LiteMap::new(),
             confirmations: Confirmations::default(),
+            identities: Identities::default(),
             chores: Chores::new(start.id, start.starts_locked),
             orders: ordering::Orders::default(),
             refusals: Refusals::default(),
@@ -147,6 +155,10 @@ impl Security {
                 self.pending.insert(id, Pending::Query(query, request));
                 Effect::Read(Ticket(id.0))
             }
+            Operation::Identity => {
+                self.pending.insert(id, Pending::Identity(request));
+                Effect::Read(Ticket(id.0))
+            }
             Operation::Inspect(query) => Effect::Respond(id, self.query(query, &request, now)?),
             Operation::Acl(query) => Effect::Respond(id, self.answer_redis(query, &request, now)?),
             Operation::ReplaceKey => {
@@ -172,6 +184,7 @@ impl Security {
                 let response = self.query(query, &request, now)?;
                 self.effects.push_back(Effect::Respond(id, response));
             }
+            (Some(Pending::Identity(request)), _) => self.order_identity(id, &request, now)?,
             (Some(Pending::Update(update)), Outcome::Applied(result)) => {
                 let count =
                     verdict::decode(&result).expect("this node has encoded it").map_err(explain)?;
@@ -232,7 +245,12 @@ impl Service for Security {
 
     fn handle_event(&mut self, event: Event<'_>, now: Instant) {
         match event {
-            Event::Cancelled(id) => _ = self.pending.remove(&id),
+            Event::Cancelled(id) => {
+                self.pending.remove(&id);
+                self.identities.cancel(id);
+            }
+            Event::Slice(slice) => self.handle_slice(slice),
+            Event::Workers(finished) => self.handle_job(finished),
             Event::Message(from, content) => self.confirmations.handle_message(from, &content),
             Event::Peers(peers) => self.confirmations.set_peers(peers.iter().copied().collect()),
             Event::RoundTrip(round_trip) => self.confirmations.round_trip = round_trip,
@@ -270,6 +288,7 @@ impl Service for Security {
         }
         self.effects
             .pop_front()
+            .or_else(|| self.identities.poll_effect())
             .or_else(|| self.confirmations.poll_effect(self.state.revision(), now))
             .or_else(|| {
                 let key = self.keys.as_ref().map(|keys| &keys.sealing);

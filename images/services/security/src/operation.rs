@@ -11,6 +11,8 @@ pub(crate) enum Operation {
     Inspect(Query),
     /// Answer a subcommand of `ACL` that proposes nothing. The node has already caught up for it.
     Acl(AclQuery),
+    /// Issue a new certificate and key for a service, once this node has caught up with the log.
+    Identity,
     /// Give this node another link key.
     ReplaceKey,
 }
@@ -65,8 +67,6 @@ pub(crate) enum Query {
     Status,
     /// The certificates that clients trust.
     Authority,
-    /// A new certificate and key for a service.
-    Identity,
     /// The signature of a backup.
     BackupSignature,
     Users,

@@ -4,12 +4,12 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use acl::{Area, Caller, Credential, User};
+use acl::{Credential, User};
 use base::Instant;
 use crypto::SealingKey;
 use security::OutsideAuthority;
 use service::query::number;
-use service::{ErrorCode, Response, ServiceError, forbidden, invalid};
+use service::{ErrorCode, Response, ServiceError};
 use shell::{Listing, Record, Report, Value};
 
 use crate::changes::{hash_in, text};
@@ -37,7 +37,6 @@ impl Security {
                     self.issuer()?.anchors().iter().map(tls::Certificate::to_pem).collect();
                 return Ok(Response::Data(pem.trim_end().to_string().into()));
             }
-            Query::Identity => return self.issue(&text(&first), &request.caller, now),
             Query::BackupSignature => {
                 return self.sign_backup(request.arguments.last().unwrap_or(&first));
             }
@@ -75,32 +74,6 @@ impl Security {
             Query::Refusals => self.refusals(now),
         };
         Ok(Response::Report(Report::Listing(listing)))
-    }
-
-    /// Issues a certificate and a key for a service. They are for the user with its name, and for those who
-    /// manage security.
-    fn issue(
-        &mut self,
-        name: &str,
-        caller: &Caller,
-        now: Instant,
-    ) -> Result<Response, ServiceError> {
-        let is_own = !caller.is_anonymous() && caller.name() == name;
-        if !self.state.policy.honours(caller.grant)
-            || !is_own && caller.check(&Area::Security.change()).is_err()
-        {
-            return Err(forbidden(
-                "a user only gets the identity of the service with its own name",
-            ));
-        }
-        let service = name.parse().map_err(invalid)?;
-        let date = self.unix_seconds(now);
-        let issuer = self.issuer()?;
-        let uri = issuer.uri(&[security::SERVICE_PATH, name].concat());
-        Ok(Record::default()
-            .with("uri", Value::text(uri))
-            .with("pem", Value::text(issuer.issue_for(&service, date)))
-            .into())
     }
 
     /// Signs the hash of a backup, under the master key that opens all its secrets.

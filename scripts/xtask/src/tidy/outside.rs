@@ -28,6 +28,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("managed", "smoltcp-patched"),
     ("miniz_oxide", "net"),
     ("litemap", "base"),
+    ("once_cell", "tls"),
     ("p256", "tls"),
     ("p384", "tls"),
     ("poly1305", "crypto"),

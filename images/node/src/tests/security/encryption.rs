@@ -4,6 +4,7 @@ use tls::{Certificate, Identity, Key, Name};
 
 use super::{PASSWORD, TOKEN, client, settings};
 use crate::settings::RESP_PORT;
+use crate::tests::workers::QUEUES;
 use crate::tests::world::World;
 
 const DAY_MS: u64 = 86_400_000;
@@ -97,6 +98,21 @@ fn slow_signatures_get_an_iteration_each() {
     };
     let [usual, slow] = [32, 48].map(|it| iterations(Key::from_bytes(&vec![8; it]).unwrap()));
     assert!(slow.unwrap() >= usual.unwrap() + 5, "{usual:?} {slow:?}");
+}
+
+#[test]
+fn workers_sign_the_identities_of_services() {
+    QUEUES.set(Some(false));
+    let mut world = World::with_containers_and(&settings("no"));
+    world.pass_ms(1_000);
+    for count in 1..=3 {
+        let pem = world.administer("POST /v1/identities/shop", "")["pem"].take();
+        let pem = pem.as_str().unwrap().as_bytes();
+        let names = Certificate::parse_all(pem).unwrap()[0].names();
+        assert!(matches!(&names[..], [Name::Uri(uri)] if uri.ends_with("/service/shop")));
+        assert!(Key::parse(pem).is_ok());
+        assert_eq!(world.administer("GET /v1/processors", "")["processors"][1]["jobs"], count);
+    }
 }
 
 #[test]
