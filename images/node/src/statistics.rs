@@ -14,6 +14,8 @@ pub struct MachineReport {
     pub heap_capacity_bytes: u64,
     /// How long the first processor has waited for the lock of the heap.
     pub heap_wait: Duration,
+    /// How many allocations have bypassed the heap, because a processor stood still with its lock.
+    pub heap_standby_allocations: u64,
     /// Number of interrupts from devices.
     pub device_interrupts: u64,
     /// Number of interrupts from the timer.

@@ -19,6 +19,7 @@ pub mod qmp;
 pub mod resp;
 pub mod screen;
 pub mod session;
+pub mod shards;
 pub mod tcp;
 pub mod threads;
 pub mod traffic;

@@ -1,6 +1,6 @@
 //! QEMU commands that `scripts/cluster` does not provide.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
@@ -22,35 +22,57 @@ pub fn set_link(cluster: &Cluster, node: u16, is_up: bool) -> anyhow::Result<()>
     Monitor::connect(&path)?.execute("set_link", arguments).map(drop)
 }
 
-/// Runs `work` while only the first processor of a node executes. QEMU's stub for debuggers holds the others.
-///
-/// # Errors
-/// If QEMU refuses, or `work` fails.
-pub fn with_first_processor_alone<T>(
-    cluster: &Cluster,
-    node: u16,
-    work: impl FnOnce() -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    println!("qmp: the workers of node {node} stand still");
-    let folder = tempfile::tempdir()?;
-    let socket = folder.path().join("debugger");
-    let line = format!("gdbserver unix:{},server=on,wait=off", socket.display());
-    let mut monitor = Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
-    monitor.execute("human-monitor-command", json!({ "command-line": line }))?;
-    let mut debugger = UnixStream::connect(socket)?;
-    let mut tell = |bytes: &[u8], is_running: bool| {
-        debugger.write_all(bytes)?;
+/// QEMU's stub for debuggers, which can hold single processors of a node.
+pub struct Debugger {
+    monitor: Monitor,
+    stub: UnixStream,
+}
+
+impl Debugger {
+    /// Connects to the stub of a node, which goes on running.
+    ///
+    /// # Errors
+    /// If QEMU refuses.
+    pub fn attach(cluster: &Cluster, node: u16) -> anyhow::Result<Debugger> {
+        println!("qmp: a debugger can hold the workers of node {node}");
+        let folder = tempfile::tempdir()?;
+        let socket = folder.path().join("debugger");
+        let line = format!("gdbserver unix:{},server=on,wait=off", socket.display());
+        let mut monitor =
+            Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
+        monitor.execute("human-monitor-command", json!({ "command-line": line }))?;
+        let mut debugger = Debugger { monitor, stub: UnixStream::connect(socket)? };
+        debugger.stub.set_nonblocking(true)?;
+        // The machine stops for a new debugger.
+        debugger.tell(&[], false)?;
+        debugger.tell(&packet("c"), true)?;
+        Ok(debugger)
+    }
+
+    /// Runs `work` while only the first processor executes. The others stand still wherever they are.
+    ///
+    /// # Errors
+    /// If QEMU does not obey, or `work` fails.
+    pub fn with_first_processor_alone<T>(
+        &mut self,
+        work: impl FnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        self.tell(&[INTERRUPT], false)?;
+        self.tell(&packet("vCont;c:1"), true)?;
+        let result = work();
+        self.tell(&[INTERRUPT], false)?;
+        self.tell(&packet("c"), true)?;
+        result
+    }
+
+    fn tell(&mut self, bytes: &[u8], is_running: bool) -> anyhow::Result<()> {
+        // QEMU would block if its replies piled up.
+        while self.stub.read(&mut [0; 256]).is_ok_and(|count| count > 0) {}
+        self.stub.write_all(bytes)?;
         wait::poll("QEMU obeys the debugger", TIMEOUT, Duration::from_millis(1), || {
-            Ok(monitor.execute("query-status", json!({}))?["running"] == is_running)
+            Ok(self.monitor.execute("query-status", json!({}))?["running"] == is_running)
         })
-    };
-    // The machine stops for a new debugger.
-    tell(&[], false)?;
-    tell(&packet("vCont;c:1"), true)?;
-    let result = work();
-    tell(&[INTERRUPT], false)?;
-    tell(&packet("c"), true)?;
-    result
+    }
 }
 
 /// A packet of GDB's remote protocol, after the acknowledgement of the previous reply.

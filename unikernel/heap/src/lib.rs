@@ -8,13 +8,15 @@
 //! - A few free small blocks of each size are cached (`cache`), because most allocations are small and
 //!   short-lived, and then take only twenty instructions.
 //!
-//! A [`Heap`] has no lock. Processors share one behind a mutex, and a [`Reserve`] lets a processor take that
-//! mutex less often.
+//! A [`Heap`] has no lock. Processors use a [`SharedHeap`], and a [`Reserve`] lets a processor take the lock
+//! of that less often.
 #![no_std]
 
 mod areas;
+mod arena;
 mod cache;
 mod reserve;
+mod shared;
 
 use core::alloc::Layout;
 use core::ptr::NonNull;
@@ -23,6 +25,7 @@ use areas::Areas;
 pub use areas::bitmap_words;
 use cache::Cache;
 pub use reserve::Reserve;
+pub use shared::{Contention, PATIENCE, SharedHeap};
 use talc::base::CHUNK_UNIT;
 
 /// Overhead that talc adds to each block.

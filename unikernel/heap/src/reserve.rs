@@ -3,19 +3,19 @@
 use core::alloc::Layout;
 use core::ptr::NonNull;
 
-use spin::Mutex;
-
 use crate::cache::{self, Cache};
-use crate::{Heap, block_bytes};
+use crate::shared::Caller;
+use crate::{SharedHeap, block_bytes};
 
 const KEPT_BYTES: usize = 2 * 1024;
 
-/// One processor's access to a shared heap. It rarely holds the lock, and never while it copies. So the host
-/// is unlikely to suspend it at a moment when that makes other processors wait.
+/// A further processor's access to a shared heap. It rarely holds the lock, and never while it copies. So the
+/// host is unlikely to suspend it at a moment when that makes other processors wait.
 ///
 /// Its blocks are ordinary allocations of the heap, so any processor may free them.
 pub struct Reserve<'a> {
-    heap: &'a Mutex<Heap>,
+    heap: &'a SharedHeap,
+    /// Invariant: it has no block of the standby.
     cache: Cache<KEPT_BYTES>,
 }
 
@@ -24,18 +24,20 @@ impl<'a> Reserve<'a> {
     pub const MAX_BYTES: usize = cache::SIZES * (KEPT_BYTES + KEPT_BYTES / 4);
 
     /// An empty reserve.
-    pub const fn new(heap: &'a Mutex<Heap>) -> Reserve<'a> {
+    pub const fn new(heap: &'a SharedHeap) -> Reserve<'a> {
         Reserve { heap, cache: Cache::new() }
     }
 
-    /// Like [`Heap::allocate`].
+    /// Like [`SharedHeap::allocate`].
     #[inline]
     pub fn allocate(&mut self, layout: Layout) -> Option<NonNull<u8>> {
         self.cache.take(layout).or_else(|| self.allocate_batch(layout))
     }
 
     fn allocate_batch(&mut self, layout: Layout) -> Option<NonNull<u8>> {
-        let mut heap = self.heap.lock();
+        let Some(mut heap) = self.heap.lock_patiently(Caller::Worker) else {
+            return self.heap.allocate_in_standby(layout, Caller::Worker);
+        };
         let first = heap.allocate(layout)?;
         for block in (0..batch(layout)).map_while(|_| heap.allocate(layout)) {
             // SAFETY: nobody else has the block.
@@ -45,24 +47,31 @@ impl<'a> Reserve<'a> {
         Some(first)
     }
 
-    /// Like [`Heap::deallocate`].
+    /// Like [`SharedHeap::deallocate`].
     ///
     /// # Safety
     /// It was allocated with this layout by the heap or one of its reserves, and is not used any more.
     #[inline]
     pub unsafe fn deallocate(&mut self, memory: NonNull<u8>, layout: Layout) {
+        if self.heap.is_in_standby(memory) {
+            // SAFETY: as the caller says.
+            return unsafe { self.heap.deallocate(memory, layout) };
+        }
         // SAFETY: as the caller says.
         if unsafe { self.cache.keep(memory, layout) } {
             return;
         }
-        let mut heap = self.heap.lock();
+        let Some(mut heap) = self.heap.main.try_lock() else {
+            // SAFETY: as the caller says.
+            return unsafe { self.heap.main.leave(memory, layout) };
+        };
         for block in (0..batch(layout)).map_while(|_| self.cache.take(layout)).chain([memory]) {
             // SAFETY: as the caller says, and the blocks of one list are interchangeable.
             unsafe { heap.deallocate(block, layout) };
         }
     }
 
-    /// Like [`Heap::reallocate`].
+    /// Like [`SharedHeap::reallocate`].
     ///
     /// # Safety
     /// As for [`Reserve::deallocate`], unless it returns `None`.
@@ -73,24 +82,22 @@ impl<'a> Reserve<'a> {
         size: usize,
     ) -> Option<NonNull<u8>> {
         let new = Layout::from_size_align(size, layout.align()).ok()?;
+        let heap = self.heap;
         let is_resized = if cache::is_small(layout) && cache::is_small(new) {
             cache::layout_of_block(layout) == cache::layout_of_block(new)
         } else {
-            // SAFETY: as the caller says.
-            unsafe { self.heap.lock().resize_if_suitable(memory, layout, new) }
+            !heap.is_in_standby(memory)
+                && heap.lock_patiently(Caller::Worker).is_some_and(|mut heap| {
+                    // SAFETY: as the caller says.
+                    unsafe { heap.resize_if_suitable(memory, layout, new) }
+                })
         };
         if is_resized {
             return Some(memory);
         }
-        let Some(moved) = self.allocate(new) else {
-            // SAFETY: as the caller says.
-            return unsafe { self.heap.lock().reallocate(memory, layout, size) };
-        };
-        // SAFETY: both are as long as the shorter size, and the new one was free until now.
-        unsafe { moved.copy_from_nonoverlapping(memory, layout.size().min(size)) };
-        // SAFETY: as the caller says.
-        unsafe { self.deallocate(memory, layout) };
-        Some(moved)
+        let target = self.allocate(new);
+        // SAFETY: as the caller says, and the target is new.
+        unsafe { heap.relocate(memory, layout, size, target, |it| self.deallocate(it, layout)) }
     }
 }
 

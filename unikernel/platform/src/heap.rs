@@ -5,12 +5,12 @@
 use core::alloc::{GlobalAlloc, Layout};
 use core::cell::UnsafeCell;
 use core::ptr::{NonNull, null_mut};
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::time::Duration;
 
-use base::Duration;
 use base::limits::PROCESSORS_MAX;
-use heap::{Heap, Reserve};
-use spin::{Mutex, MutexGuard};
+pub use heap::{Contention, Status};
+use heap::{Reserve, SharedHeap};
+use spin::Mutex;
 use x86_64::instructions::interrupts;
 
 use crate::clock::Clock;
@@ -18,12 +18,15 @@ use crate::processors::current;
 
 /// What a further processor may keep of the heap.
 pub(crate) const RESERVE_BYTES: usize = Reserve::MAX_BYTES;
+/// The standby has this fraction of the heap, within the bounds below.
+const STANDBY_PART: usize = 64;
+const STANDBY_MIN_BYTES: usize = 256 << 10;
+const STANDBY_MAX_BYTES: usize = 16 << 20;
 
-static HEAP: Mutex<Heap> = Mutex::new(Heap::new());
+static HEAP: SharedHeap = SharedHeap::new();
 /// By the number of the processor. The first one has no use for its own.
 static RESERVES: [OwnReserve; PROCESSORS_MAX] =
     [const { OwnReserve(UnsafeCell::new(Reserve::new(&HEAP))) }; PROCESSORS_MAX];
-static WAITED_NS: AtomicU64 = AtomicU64::new(0);
 
 #[global_allocator]
 static GLOBAL: Global = Global;
@@ -40,26 +43,17 @@ unsafe impl Sync for OwnReserve {}
 /// For the first processor. The kernel's interrupt handlers may switch tasks until a node disables
 /// interrupts for good.
 #[inline]
-fn with_heap<T>(work: impl FnOnce(&mut Heap) -> T) -> T {
+fn with_heap<T>(work: impl FnOnce(&SharedHeap) -> T) -> T {
     // An emulated processor takes long to read its flags.
     let were_enabled = crate::interrupts::may_be_enabled() && interrupts::are_enabled();
     if were_enabled {
         interrupts::disable();
     }
-    let result = work(&mut HEAP.try_lock().unwrap_or_else(await_heap));
+    let result = work(&HEAP);
     if were_enabled {
         interrupts::enable();
     }
     result
-}
-
-#[cold]
-#[inline(never)]
-fn await_heap() -> MutexGuard<'static, Heap> {
-    let clock = Clock::new();
-    let (began, heap) = (clock.now(), HEAP.lock());
-    WAITED_NS.fetch_add(clock.now().since(began).as_nanos(), Ordering::Relaxed);
-    heap
 }
 
 /// For further processors.
@@ -69,29 +63,36 @@ fn with_reserve<T>(work: impl FnOnce(&mut Reserve<'static>) -> T) -> T {
     work(unsafe { &mut *RESERVES[current::number()].0.get() })
 }
 
-/// How long the first processor has waited for others to unlock the heap.
-pub fn waited() -> Duration {
-    Duration::from_nanos(WAITED_NS.load(Ordering::Relaxed))
+/// How the heap's lock has affected the processors.
+pub fn contention() -> Contention {
+    HEAP.contention()
 }
 
-/// Allocated bytes, including the allocator's overhead.
-pub fn in_use() -> usize {
-    with_heap(|heap| heap.status().in_use)
-}
-
-/// Highest number of allocated bytes so far.
-pub fn peak() -> usize {
-    with_heap(|heap| heap.status().peak)
+/// The usage of the heap, for the first processor. While another one stands still with the heap's lock, this
+/// is the previous result.
+pub fn status() -> Status {
+    static LATEST: Mutex<Status> = Mutex::new(Status { in_use: 0, peak: 0, capacity: 0 });
+    let mut latest = LATEST.lock();
+    *latest = with_heap(SharedHeap::status).unwrap_or(*latest);
+    *latest
 }
 
 /// Total size of the heap.
 pub fn capacity() -> usize {
-    with_heap(|heap| heap.status().capacity)
+    status().capacity
 }
 
-/// See [`Heap::widen`].
+/// Prepares the heap for further processors. Returns how many bytes that takes from it.
+pub(crate) fn add_standby() -> usize {
+    let bytes = (capacity() / STANDBY_PART).clamp(STANDBY_MIN_BYTES, STANDBY_MAX_BYTES);
+    let clock = || Duration::from_nanos(Clock::new().now().as_nanos());
+    with_heap(|heap| heap.add_standby(bytes, clock));
+    bytes
+}
+
+/// See [`heap::Heap::widen`].
 pub(crate) fn widen(bitmap: &'static mut [u64]) {
-    with_heap(|heap| heap.widen(bitmap));
+    with_heap(|heap| heap.lock().widen(bitmap));
 }
 
 /// Adds memory to the heap permanently. Except for a few words, it is not accessed before it is used.
@@ -100,7 +101,7 @@ pub(crate) fn widen(bitmap: &'static mut [u64]) {
 /// It is mapped RAM within the window of the heap, and used by nobody else from now on.
 pub(crate) unsafe fn give(start: NonNull<u8>, bytes: usize) {
     // SAFETY: as the caller says.
-    with_heap(|heap| unsafe { heap.give(start, bytes) });
+    with_heap(|heap| unsafe { heap.lock().give(start, bytes) });
 }
 
 // SAFETY: the heap gives each block to one caller only, with the size and alignment that it asks for.

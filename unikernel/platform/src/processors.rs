@@ -36,6 +36,8 @@ static ALL: [Processor; PROCESSORS_MAX] =
 #[derive(Clone, Copy, Debug)]
 pub struct Processors {
     count: usize,
+    /// What the heap has set aside because there are several.
+    standby_bytes: usize,
 }
 
 /// Why processors of the machine do not run.
@@ -56,6 +58,7 @@ impl Processors {
         let others = boot::tables().processors.iter().copied().filter(|id| *id != first);
         let wanted = others.clone().count().min(limit.clamp(1, PROCESSORS_MAX) - 1);
         let affordable = wanted.min(heap::capacity() / HEAP_PART / startup::MEMORY_BYTES);
+        let standby_bytes = if affordable > 0 { heap::add_standby() } else { 0 };
         let started = startup::start(others.take(affordable));
         for processor in 1..=started {
             while apic_id(processor) == NOBODY {
@@ -63,7 +66,7 @@ impl Processors {
             }
         }
         let unused = Unused { without_memory: wanted - affordable, silent: affordable - started };
-        (Processors { count: 1 + started }, unused)
+        (Processors { count: 1 + started, standby_bytes }, unused)
     }
 
     /// Number of processors.
@@ -73,7 +76,7 @@ impl Processors {
 
     /// What the further processors have taken from the heap.
     pub fn memory_bytes(self) -> usize {
-        (self.count - 1) * startup::MEMORY_BYTES
+        (self.count - 1) * startup::MEMORY_BYTES + self.standby_bytes
     }
 
     /// The interrupt message with which a device interrupts a processor.

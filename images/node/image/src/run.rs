@@ -276,11 +276,14 @@ fn tell_room<T: Transport>(node: &mut Node, devices: &mut Devices<T>, waiting: &
 /// Passes the heap and interrupt statistics to the node.
 fn tell_of_machine(node: &mut Node) {
     let (device_interrupts, timer_interrupts) = interrupts::counts();
+    let heap::Status { in_use, peak, capacity } = heap::status();
+    let heap::Contention { waited, standby_allocations } = heap::contention();
     node.handle_machine(MachineReport {
-        heap_bytes: heap::in_use() as u64,
-        heap_peak_bytes: heap::peak() as u64,
-        heap_capacity_bytes: heap::capacity() as u64,
-        heap_wait: heap::waited(),
+        heap_bytes: in_use as u64,
+        heap_peak_bytes: peak as u64,
+        heap_capacity_bytes: capacity as u64,
+        heap_wait: Duration::from_nanos(waited.as_nanos() as u64),
+        heap_standby_allocations: standby_allocations,
         device_interrupts,
         timer_interrupts,
     });

@@ -102,4 +102,9 @@ pub(crate) fn write_metrics(page: &mut Page, view: &View<'_>) {
         help,
         Seconds(view.machine.heap_wait.as_nanos()),
     );
+    page.counter(
+        "coterie_heap_standby_allocations_total",
+        "Allocations that have bypassed the heap, because a processor stood still with its lock.",
+        view.machine.heap_standby_allocations,
+    );
 }

@@ -8,6 +8,7 @@ mod native;
 mod propagation;
 mod proxies;
 mod restart;
+mod shards;
 mod throughput;
 
 use anyhow::Result;
@@ -21,7 +22,7 @@ use crate::figures::Figures;
 use crate::machines::{self, Testbed};
 pub use proxies::make_guests;
 
-pub const PARTS: [(&str, Measure); 9] = [
+pub const PARTS: [(&str, Measure); 10] = [
     ("throughput", throughput::measure),
     ("grpc", throughput::measure_grpc),
     ("instructions", throughput::count_instructions),
@@ -31,6 +32,7 @@ pub const PARTS: [(&str, Measure); 9] = [
     ("failures", failures::measure),
     ("restart", restart::measure),
     ("propagation", propagation::measure),
+    ("shards", shards::measure),
 ];
 
 /// The figures of these parts of `scripts/bench mesh`, or of all if none is named. A part that fails is noted

@@ -120,6 +120,7 @@ pub const AREAS: &[Area] = &[
         full("shards-one-queue", 90, mesh::shards::with_one_queue),
         full("shards-four", 180, mesh::shards::relieve_the_first).alone(),
         full("shards-stall", 120, mesh::shards::stall).alone(),
+        full("shards-stall-heap", 240, mesh::shards::stall_with_heap).alone(),
         full("mesh-smallest", 90, mesh::smallest::serves),
         full("apps-requests", 180, |world| mesh::applications::run(world, "requests")).uses(&[MESH_CLIENTS]),
         full("apps-frames", 120, |world| mesh::applications::run(world, "frames")).uses(&[MESH_CLIENTS]),

@@ -1,90 +1,49 @@
 //! The mesh on several processors of a node.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use harness::backend::Backend;
-use harness::http::{Generator, Pace, Tally};
+use harness::http::Pace;
+use harness::shards::{CONNECTIONS, SERVICE, Spread, column, connect, first_processor_us, load};
 use harness::{Cluster, qmp, wait};
 use hostkit::clock;
-use serde_json::Value;
 
 use super::registry::register;
 use crate::suite::{World, require_root};
 
-const CONNECTIONS: usize = 64;
 const TWO_SHARDS: [&str; 4] = ["--cpus", "2", "--shards", "2"];
-/// A shard has reported its figures after this time.
-const REPORTED: Duration = Duration::from_millis(1_200);
+const STALL: Duration = Duration::from_secs(5);
 
-/// Registers a fast instance of the service `orders`.
+/// Registers a fast instance of the service.
 fn serve_orders(cluster: &Cluster) -> Result<Backend> {
     let backend = Backend::fixed(cluster.spare_port(0))?;
     cluster.allow(0)?;
-    register(cluster, 1, "orders", "a", backend.port)?;
+    register(cluster, 1, SERVICE, "a", backend.port)?;
     Ok(backend)
 }
 
-fn connect(cluster: &Cluster, node: u16) -> Result<Generator> {
-    Generator::connect(cluster.mesh_port(node), CONNECTIONS, "GET", "orders")
-}
-
-fn load(clients: &mut Generator, seconds: u64) -> Result<Tally> {
-    clients.run(Pace::Closed, |tally| tally.elapsed.as_secs() < seconds)?.without_failures()
-}
-
-/// One column of a table that has a row for each processor.
-fn column(rows: &Value, name: &str) -> Vec<f64> {
-    rows.as_array()
-        .into_iter()
-        .flatten()
-        .map(|row| row[name].as_f64().unwrap_or_default())
-        .collect()
-}
-
-/// Each of two shards serves about half of the requests, and no frame is lost or reordered. Returns the share
-/// of the frames that have crossed processors, and whether the worker has a queue.
-fn spread(world: &mut World, options: &[&str]) -> Result<(f64, bool)> {
+/// Each of two shards serves about half of the requests, and no frame is lost or reordered.
+fn spread(world: &mut World, options: &[&str]) -> Result<Spread> {
     let cluster = &world.boot(&[&["--nodes", "1"], &TWO_SHARDS[..], options].concat())?;
     let _backend = serve_orders(cluster)?;
-    let mut clients = connect(cluster, 1)?;
-    let mut sent = 0;
-    while sent < 10_000 {
-        sent += load(&mut clients, 1)?.sent;
-    }
-    wait::sleep(REPORTED)?;
-    let requests = column(&cluster.shell_json(1, "mesh status")?["shards"], "requests");
-    let processors = cluster.shell_json(1, "netio status")?["processors"].take();
-    let sum = |name| column(&processors, name).iter().sum::<f64>();
-    let crossed = sum("passed") / sum("received");
-    println!(
-        "the shards have served {requests:?} requests; {:.2} % of the frames have crossed",
-        100.0 * crossed
-    );
-    ensure!(
-        requests.iter().sum::<f64>() as usize == sent,
-        "{sent} requests are counted as {requests:?}"
-    );
-    ensure!(
-        (0.35..=0.65).contains(&(requests[1] / sent as f64)),
-        "the shards have served {requests:?}"
-    );
-    ensure!(
-        sum("out_of_order") + sum("dropped") < 1.0,
-        "frames are lost or reordered: {processors}"
-    );
+    let spread = Spread::measure(cluster)?;
+    println!("{spread:.4?}");
+    ensure!((0.35..=0.65).contains(&spread.of_worker), "the shards are uneven: {spread:?}");
+    ensure!(spread.disturbed < 1.0, "frames are lost or reordered: {spread:?}");
     let flows = cluster.shell_json(1, "netio flows 1000")?["flows"].take();
     let of_worker = column(&flows, "processor").iter().sum::<f64>();
     ensure!(
         of_worker >= CONNECTIONS as f64,
         "the worker has only {of_worker} of the flows: {flows}"
     );
-    Ok((crossed, processors[1]["queue"] == 1))
+    Ok(spread)
 }
 
 /// The switch sends each flow to the queue that answers it. With an older QEMU, the NIC has only one queue.
 pub fn on_the_switch(world: &mut World) -> Result<()> {
-    let (crossed, has_queue) = spread(world, &[])?;
+    let Spread { crossed, has_queue, .. } = spread(world, &[])?;
     ensure!(crossed < 0.01 || !has_queue, "{crossed} of the frames have crossed processors");
     Ok(())
 }
@@ -92,14 +51,14 @@ pub fn on_the_switch(world: &mut World) -> Result<()> {
 /// QEMU's own NIC spreads the flows by the node's hash and table.
 pub fn with_rss(world: &mut World) -> Result<()> {
     require_root()?;
-    let (crossed, has_queue) = spread(world, &["--net", "bridge"])?;
+    let Spread { crossed, has_queue, .. } = spread(world, &["--net", "bridge"])?;
     ensure!(has_queue && crossed < 0.01, "{crossed} of the frames have crossed processors");
     Ok(())
 }
 
 /// A NIC on virtio-mmio has one queue pair, so the first processor passes the frames on.
 pub fn with_one_queue(world: &mut World) -> Result<()> {
-    let (crossed, has_queue) = spread(world, &["--machine", "microvm"])?;
+    let Spread { crossed, has_queue, .. } = spread(world, &["--machine", "microvm"])?;
     ensure!(!has_queue && crossed > 0.3, "only {crossed} of the frames have crossed processors");
     Ok(())
 }
@@ -108,23 +67,10 @@ pub fn with_one_queue(world: &mut World) -> Result<()> {
 pub fn relieve_the_first(world: &mut World) -> Result<()> {
     let cluster = &world.boot(&["--nodes", "1", "--memory", "256"])?;
     let _backend = serve_orders(cluster)?;
-    // The median of three, after the emulator has translated the code.
-    let micros_per_request = || {
-        let mut clients = connect(cluster, 1)?;
-        load(&mut clients, 2)?;
-        let measure = |_| {
-            let before = qmp::first_processor_time(cluster, 1)?;
-            let requests = load(&mut clients, 3)?.sent as f64;
-            Ok((qmp::first_processor_time(cluster, 1)? - before).as_secs_f64() * 1e6 / requests)
-        };
-        let mut all = (0..3).map(measure).collect::<Result<Vec<f64>>>()?;
-        all.sort_by(f64::total_cmp);
-        anyhow::Ok(all[1])
-    };
-    let alone = micros_per_request()?;
+    let alone = first_processor_us(cluster)?;
     cluster.run(&["down"])?;
     cluster.up(&["--cpus", "5", "--shards", "4"])?;
-    let beside = micros_per_request()?;
+    let beside = first_processor_us(cluster)?;
     println!(
         "a request takes the first processor {alone:.1} us alone, and {beside:.1} us beside four shards"
     );
@@ -145,9 +91,9 @@ pub fn stall(world: &mut World) -> Result<()> {
     std::thread::scope(|scope| {
         let requests = scope.spawn(|| load(&mut clients, 8));
         wait::sleep(Duration::from_secs(1))?;
-        qmp::with_first_processor_alone(cluster, leader, || {
+        qmp::Debugger::attach(cluster, leader)?.with_first_processor_alone(|| {
             let started = clock::now();
-            while started.elapsed() < Duration::from_secs(5) {
+            while started.elapsed() < STALL {
                 write()?;
                 wait::sleep(Duration::from_millis(20))?;
             }
@@ -160,4 +106,56 @@ pub fn stall(world: &mut World) -> Result<()> {
     })?;
     ensure!(cluster.raft(leader)?["term"] == term, "there was an election");
     Ok(())
+}
+
+/// Stops a busy shard again and again, until it is caught with the heap's lock. The first processor then goes
+/// on storing, and serving its own shard. None of the requests fails.
+pub fn stall_with_heap(world: &mut World) -> Result<()> {
+    let cluster = &world.boot(&[&["--nodes", "1"], &TWO_SHARDS[..]].concat())?;
+    let _backend = serve_orders(cluster)?;
+    let (mut clients, is_over) = (connect(cluster, 1)?, AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
+        let requests = scope.spawn(move || clients.run(Pace::Closed, goes_on)?.without_failures());
+        let result = catch_with_heap(cluster);
+        is_over.store(true, Ordering::Relaxed);
+        result.and(requests.join().expect("it does not panic").map(drop))
+    })
+}
+
+fn catch_with_heap(cluster: &Cluster) -> Result<()> {
+    /// The first processor waits twice as long for the lock.
+    const SUSPICIOUS: Duration = Duration::from_millis(10);
+    /// The node has updated its metrics of the heap after this time.
+    const COUNTED: Duration = Duration::from_millis(1_100);
+    let (mut debugger, mut store) = (qmp::Debugger::attach(cluster, 1)?, cluster.redis(1)?);
+    let bypassed = || cluster.metric(1, "coterie_heap_standby_allocations_total");
+    let started = clock::now();
+    for stops in (1..).take_while(|_| started.elapsed() < Duration::from_secs(150)) {
+        let is_caught = debugger.with_first_processor_alone(|| {
+            let stopped = clock::now();
+            redis::cmd("GET").arg("a").exec(&mut store)?;
+            if stopped.elapsed() < SUSPICIOUS {
+                return Ok(false);
+            }
+            let mut write_until = |end| {
+                while stopped.elapsed() < end {
+                    let sent = clock::now();
+                    redis::cmd("INCR").arg("a").exec(&mut store)?;
+                    ensure!(sent.elapsed().as_secs() < 1, "a write took {:?}", sent.elapsed());
+                    wait::sleep(Duration::from_millis(20))?;
+                }
+                bypassed()
+            };
+            let before = bypassed()?;
+            let during = write_until(COUNTED)?;
+            Ok(during > before && write_until(STALL)? > during)
+        })?;
+        if is_caught {
+            println!("the shard had the lock at stop {stops}");
+            return Ok(());
+        }
+        wait::sleep(Duration::from_millis(5))?;
+    }
+    bail!("the shard was never caught with the lock")
 }

@@ -85,7 +85,7 @@ pub fn stall(world: &mut World) -> Result<()> {
     expect_answer(cluster, "web", "/store", "stored")?;
     wait::until("the worker computes", WITHIN, || Ok(busy(cluster, leader, 2)?[1] > 1.0))?;
     let term = cluster.raft(leader)?["term"].take();
-    let stalled = qmp::with_first_processor_alone(cluster, leader, || {
+    let stalled = qmp::Debugger::attach(cluster, leader)?.with_first_processor_alone(|| {
         let (before, started) = (jobs(cluster, leader)?, clock::now());
         while started.elapsed() < Duration::from_secs(5) {
             expect_answer(cluster, "web", "/store", "stored")?;
