@@ -10,7 +10,9 @@ test("the overview shows how busy each processor is", async (context) => {
   context.after(() => browser.close());
   const profile = await newProfile(browser, cluster);
   const page = await profile.open(cluster.link(1));
-  await shows(table(page, "Processors"), /0 \(event loop\)\s+\d+ %\s+0\s+1 \(worker\)\s+0 %/);
+  // The columns are the busy time, jobs, the queue, frames, those passed on, and flows.
+  await shows(table(page, "Processors"), /0 \(event loop\)\s+\d+ %\s+0\s+0\s+\d+\s+0\s+\d+\s/);
+  await shows(table(page, "Processors"), /1 \(worker\)\s+0 %\s+0\s+–\s+–\s+–\s+0/);
   await look(page, "processors");
   assert.deepEqual(profile.problems, []);
 });
