@@ -60,6 +60,13 @@ pub enum Output {
         /// The proof that the checkpoint is stable.
         certificate: Arc<QuorumCertificate>,
     },
+    /// A peer lacks a decision that this replica has executed, but cannot send: after a restart, it only has
+    /// the batches that it has voted for. If the caller stores decisions, it should offer them to the peer,
+    /// which can pass them to [`crate::BftNode::handle_proven`].
+    OfferStored {
+        /// The replica that is behind.
+        peer: NodeId,
+    },
     /// Read a chunk of the copy at this checkpoint, and call [`crate::BftNode::handle_state_part`]; do
     /// nothing if there is no such copy.
     ReadState {

@@ -173,6 +173,9 @@ impl BftNode {
             room = room.saturating_sub(batch.length());
             answers.push(Message::Committed { batch: batch.clone(), certificate: proof.clone() });
         }
+        if answers.is_empty() && first <= self.executed {
+            self.outputs.push_back(Output::OfferStored { peer: self.member(peer) });
+        }
         self.guard.note_answers(peer, answers.len());
         for answer in answers {
             self.send(peer, answer);

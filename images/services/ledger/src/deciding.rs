@@ -57,6 +57,11 @@ impl LedgerService {
                 replica.copies = replica.copies.split_off(&certificate.sequence);
                 self.archive(&Archived::Checkpoint(certificate));
             }
+            Output::OfferStored { peer } => {
+                let Some(replica) = &self.replica else { return };
+                let block = replica.ledger.applied().0;
+                self.send(peer, &Exchange::Progress { block });
+            }
             Output::ReadState { peer, sequence, offset, max_bytes } => {
                 let Some(replica) = &mut self.replica else { return };
                 let Some(copy) = replica.copies.get(&sequence) else { return };

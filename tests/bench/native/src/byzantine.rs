@@ -76,6 +76,7 @@ impl Group {
                     node.handle_checkpoint(sequence, Digest::of(&sequence.0.to_le_bytes()));
                 }
                 Output::Stable { .. }
+                | Output::OfferStored { .. }
                 | Output::ReadState { .. }
                 | Output::StoreState { .. }
                 | Output::Event(_) => {}

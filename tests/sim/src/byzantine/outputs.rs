@@ -64,6 +64,8 @@ impl Cluster {
                 let copy = &mut self.copies[index];
                 copy.snapshots = copy.snapshots.split_off(&certificate.sequence);
             }
+            // These replicas store no decisions.
+            Output::OfferStored { .. } => {}
             Output::ReadState { peer, sequence, offset, max_bytes } => {
                 let copy = &mut self.copies[index];
                 let Some(all) = copy.snapshots.get(&sequence) else { return };

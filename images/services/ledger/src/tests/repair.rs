@@ -121,6 +121,24 @@ fn one_copy_is_enough_and_none_is_reported() {
     assert_eq!(world.answer(4, Command::Get(70)), Reply::Bulk(entry(70)));
 }
 
+/// After a restart, consensus only has the batches that the replica has voted for.
+#[test]
+fn a_restarted_node_passes_on_decisions_that_it_has_only_fetched() {
+    let mut world = World::new(5);
+    world.crash(3);
+    world.append_up_to(10);
+    world.start(3, false);
+    world.run(5_000);
+    assert_eq!(world.length(3), 10);
+    (1..=4).for_each(|node| world.crash(node));
+    world.disks[3] = Disk::default();
+    world.start(3, false);
+    world.start(4, true);
+    world.run(20_000);
+    assert_eq!(world.length(4), 10, "{:#?}", world.notes);
+    assert_eq!(world.of(4).ledger(), world.of(3).ledger());
+}
+
 /// A peer sends a batch under the certificate of another, and with a certificate that nobody has signed.
 #[test]
 fn a_forged_block_is_not_believed() {
