@@ -54,7 +54,7 @@ impl Arena {
     ///
     /// # Safety
     /// As for [`Heap::deallocate`].
-    #[inline]
+    #[inline(always)]
     pub(crate) unsafe fn deallocate(&self, memory: NonNull<u8>, layout: Layout) {
         match self.heap.try_lock() {
             // SAFETY: as the caller says.

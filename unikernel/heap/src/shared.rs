@@ -139,7 +139,7 @@ impl SharedHeap {
     ///
     /// # Safety
     /// It was allocated with this layout by this heap or one of its reserves, and is not used any more.
-    #[inline]
+    #[inline(always)]
     pub unsafe fn deallocate(&self, memory: NonNull<u8>, layout: Layout) {
         if self.is_in_standby(memory) {
             // SAFETY: as the caller says.
@@ -163,7 +163,7 @@ impl SharedHeap {
     ///
     /// # Safety
     /// As for [`SharedHeap::deallocate`], unless it returns `None`.
-    #[inline]
+    #[inline(always)]
     pub unsafe fn reallocate(
         &self,
         memory: NonNull<u8>,

@@ -121,7 +121,10 @@ unsafe impl GlobalAlloc for Global {
         let Some(memory) = NonNull::new(memory) else { return };
         if current::is_first() {
             // SAFETY: the caller had it from here, with this layout.
-            with_heap(|heap| unsafe { heap.deallocate(memory, layout) });
+            with_heap(
+                #[inline(always)]
+                move |heap| unsafe { heap.deallocate(memory, layout) },
+            );
         } else {
             // SAFETY: as above.
             with_reserve(move |reserve| unsafe { reserve.deallocate(memory, layout) });
@@ -132,7 +135,10 @@ unsafe impl GlobalAlloc for Global {
         let Some(memory) = NonNull::new(memory) else { return null_mut() };
         let moved = if current::is_first() {
             // SAFETY: the caller had it from here, with this layout.
-            with_heap(|heap| unsafe { heap.reallocate(memory, layout, size) })
+            with_heap(
+                #[inline(always)]
+                move |heap| unsafe { heap.reallocate(memory, layout, size) },
+            )
         } else {
             // SAFETY: as above.
             with_reserve(move |reserve| unsafe { reserve.reallocate(memory, layout, size) })
