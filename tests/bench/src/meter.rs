@@ -1,10 +1,11 @@
-//! Memory and processor time of processes, from /proc.
+//! Memory and processor time of processes.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use launcher::Local;
+use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::{Pid, SysconfVar, sysconf};
 
 /// The resident memory of a process, in MiB.
@@ -18,18 +19,13 @@ pub fn resident_mib(pid: Pid) -> Result<f64> {
     Ok(kib.context("no resident memory in /proc; the process has exited")? / 1024.0)
 }
 
-/// The processor time of a process.
+/// The processor time of a process. /proc counts it in ticks of 10 ms, too coarse for an idle node.
 ///
 /// # Errors
 /// If the process has exited.
 pub fn processor_time(pid: Pid) -> Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // Fields after the name in parentheses; utime and stime are the 12th and 13th of them.
-    let rest = stat.rsplit(')').next().unwrap_or_default();
-    let mut fields = rest.split_whitespace().skip(11);
-    let mut ticks = || fields.next().and_then(|field| field.parse::<u64>().ok());
-    let (user, system) = (ticks().context("utime")?, ticks().context("stime")?);
-    of_ticks(user + system)
+    let time = clock_getcpuclockid(pid).and_then(ClockId::now);
+    Ok(time.with_context(|| format!("no processor time for process {pid}"))?.into())
 }
 
 fn of_ticks(ticks: u64) -> Result<Duration> {
