@@ -18,3 +18,6 @@ pub use resp::Reply;
 
 /// The first version of the cluster with hashes, sorted sets, lists, scripts and ordered keys.
 pub const TYPES_VERSION: u32 = 10;
+/// The first version of the cluster with databases, large collections, blocking commands, the larger limits
+/// of scripts, and those of etcd's keys, values and leases.
+pub const APPLICATIONS_VERSION: u32 = 12;

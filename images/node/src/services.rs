@@ -52,7 +52,8 @@ pub(crate) const VERSION: u32 = {
     assert!(kv::machine::TYPES_VERSION >= replica::ENCRYPTION_VERSION);
     assert!(security::CERTIFICATES_VERSION >= kv::machine::TYPES_VERSION);
     assert!(security::CERTIFICATES_VERSION >= containers_service::POOLS_VERSION);
-    let (mut newest, mut service) = (security::CERTIFICATES_VERSION, 0);
+    assert!(kv::machine::APPLICATIONS_VERSION >= security::CERTIFICATES_VERSION);
+    let (mut newest, mut service) = (kv::machine::APPLICATIONS_VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

@@ -2,7 +2,7 @@
 
 use base::limits;
 use keyspace::{CELL_BYTES, CONTENT_BYTES};
-pub use kvproto::TYPES_VERSION;
+pub use kvproto::{APPLICATIONS_VERSION, TYPES_VERSION};
 use sessions::Settings;
 
 /// The first version with [`Settings`]. Later versions add state machines.

@@ -53,7 +53,7 @@ use crate::Mutant;
 use crate::command::Write;
 use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
-pub use capacity::{TYPES_VERSION, VERSION, supported_settings};
+pub use capacity::{APPLICATIONS_VERSION, TYPES_VERSION, VERSION, supported_settings};
 pub(crate) use events::{EVENTS, Event, Events, Notification, Publication};
 use history::History;
 pub use restore::{Restore, RestoreError};

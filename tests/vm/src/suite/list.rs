@@ -53,6 +53,11 @@ pub const AREAS: &[Area] = &[
         full("coredns", 240, |world| etcd::program(world, "coredns")).uses(&[STORE_CLIENTS]),
         full("traefik-etcd", 300, |world| etcd::traefik(world, "etcd")).uses(&[STORE_CLIENTS]),
     ]},
+    Area { name: "etcd-limits", summary: "large values, long keys and long histories", tests: etcd_limits::TESTS },
+    Area { name: "etcd-surroundings", summary: "kubeadm, and etcd's metrics, alarms and probes", tests: etcd_surroundings::TESTS },
+    Area { name: "sentinel", summary: "Sentinel, and answers that describe the cluster", tests: sentinel::TESTS },
+    Area { name: "script-libraries", summary: "the scripts of real libraries", tests: script_libraries::TESTS },
+    Area { name: "queues", summary: "job queues, caches and large collections", tests: queues::TESTS },
     Area { name: "raft", summary: "elections, members, snapshots and damaged disks", tests: &[
         default("leader-killed", 60, failures::leader_killed),
         default("leader-paused", 60, failures::leader_paused),

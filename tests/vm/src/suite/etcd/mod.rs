@@ -12,7 +12,8 @@ use super::locked::add_shop;
 use super::snapshots::EVERY;
 use super::{NODES, SKIPPED, World, require};
 
-const RUN: &str = "tests/vm/clients/run";
+/// The script that installs and runs client programs.
+pub const RUN: &str = "tests/vm/clients/run";
 
 /// Runs `NAME.py` against three default nodes.
 pub fn program(world: &mut World, name: &str) -> Result<()> {
@@ -52,7 +53,14 @@ pub fn locked(world: &mut World) -> Result<()> {
     run(world, &cluster, Command::new("sh").args(["-c", &line]).arg(shop))
 }
 
-fn run(world: &World, cluster: &Cluster, command: &mut Command) -> Result<()> {
+/// Runs `apps/FOLDER/NAME.py` against three nodes that were started with these options.
+pub fn application(world: &mut World, path: &str, options: &[&str]) -> Result<()> {
+    let cluster = world.boot(options)?;
+    run(world, &cluster, Command::new(RUN).args(["apps", path]))
+}
+
+/// Runs a program with the addresses of the cluster in its environment.
+pub fn run(world: &World, cluster: &Cluster, command: &mut Command) -> Result<()> {
     let endpoints = |port: fn(&Cluster, u16) -> u16| {
         NODES.map(|node| format!("127.0.0.1:{}", port(cluster, node))).join(",")
     };

@@ -1,0 +1,5 @@
+//! Job queues, caches and large collections.
+
+use runner::Test;
+
+pub const TESTS: &[Test] = &[];

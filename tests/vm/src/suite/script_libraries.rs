@@ -1,0 +1,5 @@
+//! The scripts of real libraries.
+
+use runner::Test;
+
+pub const TESTS: &[Test] = &[];

@@ -1,0 +1,5 @@
+//! Sentinel, and answers that describe the cluster.
+
+use runner::Test;
+
+pub const TESTS: &[Test] = &[];
