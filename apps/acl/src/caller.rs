@@ -113,9 +113,9 @@ impl Caller {
         self.user.as_ref().is_none_or(|user| test(&user.rights))
     }
 
-    /// Whether the caller may read a key.
+    /// Whether the caller may read a key of database 0.
     pub fn may_read(&self, key: &[u8]) -> bool {
-        self.has(|rights| rights.allow_key(key, Access::Read))
+        self.has(|rights| rights.may_use_database(0) && rights.allow_key(key, Access::Read))
     }
 
     /// Checks that the caller may use a command or a route.

@@ -26,6 +26,8 @@ pub use rule::{Rule, RuleError};
 pub use tokens::{RETIRED_TOKENS_MAX, Tokens};
 pub use user::{Credential, CredentialLogin, User};
 
+/// The number of databases of the store. Only Redis clients can use others than database 0.
+pub const DATABASES: u8 = 16;
 /// The user of clients that do not authenticate, and of containers that name none.
 pub const DEFAULT: &str = "default";
 /// The user that has the cluster's token at first.

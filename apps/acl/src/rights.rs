@@ -4,9 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::codec::{choice, record};
+use base::codec::{Codec, Decoded, Reader, Writer, choice, ensure, record};
 
-use crate::{Area, Categories, Permission, Rule};
+use crate::{Area, Categories, DATABASES, Permission, Rule};
 
 /// A name, or all names with a prefix. Unlike with globs, it is easy to tell whether one includes another.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,7 +108,19 @@ struct CommandRight {
     is_allowed: bool,
 }
 
-record!(CommandRight { selector, is_allowed });
+/// How a [`CommandRight`] or the database is encoded. They share a list, so that the rights of a user who is
+/// not confined have the encoding of release 0.3.0.
+enum StoredRight {
+    Category(Categories, bool),
+    Command(String, bool),
+    Database(u8),
+}
+
+choice!(StoredRight {
+    1 => Category(category, is_allowed),
+    2 => Command(name, is_allowed),
+    3 => Database(number),
+});
 
 /// The rights of a user; by default, none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -119,14 +131,64 @@ pub struct Rights {
     /// The last entry that matches a permission decides. Invariant: no selector occurs twice, and `@all` is
     /// either absent, or first and allowed.
     commands: Vec<CommandRight>,
+    /// The only database that the user may use, if there is such a limit.
+    pub(crate) database: Option<u8>,
 }
 
-record!(Rights { keys, channels, secrets, commands });
+impl Codec for Rights {
+    fn write(&self, writer: &mut Writer<'_>) {
+        self.keys.write(writer);
+        self.channels.write(writer);
+        self.secrets.write(writer);
+        let commands = self.commands.iter().map(|right| match &right.selector {
+            Selector::Category(category) => StoredRight::Category(*category, right.is_allowed),
+            Selector::Command(name) => StoredRight::Command(name.clone(), right.is_allowed),
+        });
+        Vec::from_iter(commands.chain(self.database.map(StoredRight::Database))).write(writer);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Decoded<Rights> {
+        let mut rights = Rights {
+            keys: Codec::read(reader)?,
+            channels: Codec::read(reader)?,
+            secrets: Codec::read(reader)?,
+            ..Rights::default()
+        };
+        for stored in Vec::<StoredRight>::read(reader)? {
+            ensure(rights.database.is_none())?;
+            let (selector, is_allowed) = match stored {
+                StoredRight::Category(it, is_allowed) => (Selector::Category(it), is_allowed),
+                StoredRight::Command(name, is_allowed) => (Selector::Command(name), is_allowed),
+                StoredRight::Database(number) => {
+                    ensure(number < DATABASES)?;
+                    rights.database = Some(number);
+                    continue;
+                }
+            };
+            rights.commands.push(CommandRight { selector, is_allowed });
+        }
+        Ok(rights)
+    }
+}
 
 impl Rights {
-    /// Whether the rights include a command or a route.
+    /// Whether the user may use this database. The rights to keys apply within each database that it may use.
+    #[inline]
+    pub fn may_use_database(&self, number: u8) -> bool {
+        self.database.is_none_or(|own| own == number)
+    }
+
+    /// The database to which the user is confined, if any.
+    pub fn database(&self) -> Option<u8> {
+        self.database
+    }
+
+    /// Whether the rights include a command or a route. No rule gives `FLUSHALL` to a confined user.
     #[inline]
     pub fn allow(&self, permission: &Permission) -> bool {
+        if self.database.is_some() && permission.name == "flushall" {
+            return false;
+        }
         match self.commands.iter().rfind(|right| right.selector.matches(permission)) {
             Some(right) => right.is_allowed,
             None => permission.categories == Permission::ANY.categories,
@@ -168,8 +230,13 @@ impl Rights {
             || self.secrets.iter().any(|pattern| pattern.matches(name.as_bytes()))
     }
 
-    /// Whether the rights include every use of a key that `other` includes.
+    /// Whether the rights include every use of a key in database 0 that `other` includes.
     pub fn cover_keys(&self, other: &Rights) -> bool {
+        let has_none = other.keys.is_empty() || !other.may_use_database(0);
+        has_none || self.may_use_database(0) && self.cover_patterns(other)
+    }
+
+    fn cover_patterns(&self, other: &Rights) -> bool {
         other
             .keys
             .iter()
@@ -182,7 +249,8 @@ impl Rights {
             theirs.iter().all(|theirs| own.iter().any(|own| own.covers(theirs)))
         };
         let added = self.commands.strip_prefix(&before.commands[..]);
-        self.cover_keys(before)
+        self.cover_patterns(before)
+            && (self.database.is_none() || self.database == before.database)
             && cover(&self.channels, &before.channels)
             && cover(&self.secrets, &before.secrets)
             && added.is_some_and(|added| added.iter().all(|right| right.is_allowed))
@@ -204,6 +272,7 @@ impl Rights {
         }
         rules.extend(self.channels.iter().cloned().map(Rule::Channels));
         rules.extend(self.secrets.iter().cloned().map(Rule::Secrets));
+        rules.extend(self.database.map(Rule::Database));
         let all = Selector::Category(Categories::ALL);
         if self.commands.first().is_none_or(|first| first.selector != all) {
             rules.push(Rule::Commands { selector: all, is_allowed: false });

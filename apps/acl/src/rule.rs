@@ -7,7 +7,7 @@ use base::codec::choice;
 use crypto::Digest;
 use hex::FromHex;
 
-use crate::{Access, Categories, Credential, Pattern, Selector};
+use crate::{Access, Categories, Credential, DATABASES, Pattern, Selector};
 
 /// A change to a user. A rule holds the hash of a password, never the password.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +46,10 @@ pub enum Rule {
     ResetSecrets,
     /// `reset`, which turns the user off, and removes all credentials and rights.
     Reset,
+    /// `db=NUMBER`, which confines the user to a database.
+    Database(u8),
+    /// `alldbs`, which ends the confinement.
+    AllDatabases,
 }
 
 choice!(Rule {
@@ -61,6 +65,8 @@ choice!(Rule {
     10 => ResetChannels,
     11 => ResetSecrets,
     12 => Reset,
+    13 => Database(number) if number < DATABASES,
+    14 => AllDatabases,
 });
 
 /// Why a word is no rule. The first two texts are those of Redis.
@@ -81,6 +87,9 @@ pub enum RuleError {
     /// The word is a selector of Redis 7.
     #[error("selectors in parentheses are not supported: add a second user")]
     Selector,
+    /// The word names no database, or several.
+    #[error("a user can be confined to one database, from 0 to 15")]
+    Database,
 }
 
 impl Rule {
@@ -116,6 +125,10 @@ impl Rule {
             "%w~" => Rule::Keys { pattern: pattern()?, access: Access::Write },
             "&" => Rule::Channels(pattern()?),
             "secret=" => Rule::Secrets(pattern()?),
+            "db=" => {
+                let number = rest.parse().ok().filter(|number| *number < DATABASES);
+                Rule::Database(number.ok_or(RuleError::Database)?)
+            }
             "+" | "-" => {
                 Rule::Commands { selector: selector(rest, is_command)?, is_allowed: kind == "+" }
             }
@@ -136,6 +149,7 @@ impl Rule {
                 selector: Selector::Category(Categories::ALL),
                 is_allowed: word == "allcommands",
             },
+            "alldbs" => Rule::AllDatabases,
             "resetpass" => Rule::ResetCredentials,
             "resetkeys" => Rule::ResetKeys,
             "resetchannels" => Rule::ResetChannels,
@@ -188,6 +202,8 @@ impl fmt::Display for Rule {
             Rule::ResetChannels => f.write_str("resetchannels"),
             Rule::ResetSecrets => f.write_str("resetsecrets"),
             Rule::Reset => f.write_str("reset"),
+            Rule::Database(number) => write!(f, "db={number}"),
+            Rule::AllDatabases => f.write_str("alldbs"),
         }
     }
 }

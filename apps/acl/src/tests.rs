@@ -33,6 +33,36 @@ fn a_denial_counts_also_as_the_first_rule() {
 }
 
 #[test]
+fn a_user_can_be_confined_to_a_database() {
+    let flush = |name| Permission { name, ..GET };
+    let confined = rights("~* +@all db=3");
+    assert_eq!([0, 3, 15].map(|it| confined.may_use_database(it)), [false, true, false]);
+    assert_eq!(["flushdb", "flushall"].map(|it| confined.allow(&flush(it))), [true, false]);
+    assert_eq!(Rights::from_bytes(&confined.to_bytes()).as_ref(), Ok(&confined));
+    assert_eq!(rights("~* +@all db=3 alldbs"), rights("~* +@all"));
+    assert_eq!(rights("db=3 resetkeys -@all").database(), Some(3));
+    assert!(!confined.cover_keys(&rights("~a")) && rights("").cover_keys(&confined));
+    for word in ["db=", "db=16", "db=256", "db=-1", "db=1,2"] {
+        assert_eq!(parse(word), Err(RuleError::Database), "{word}");
+    }
+}
+
+#[test]
+fn a_confinement_revokes_the_requests_in_progress() {
+    let mut policy = Policy::default();
+    set(&mut policy, "a", "on ~* +@all").unwrap();
+    for (rule, is_honoured, may_read) in
+        [("db=0", false, true), ("db=1", false, false), ("alldbs", true, true)]
+    {
+        let login = policy.named("a").unwrap().login;
+        let grant = policy.caller(login).unwrap().grant;
+        set(&mut policy, "a", rule).unwrap();
+        assert_eq!(policy.honours(grant), is_honoured, "{rule}");
+        assert_eq!(policy.caller(login).unwrap().may_read(b"key"), may_read, "{rule}");
+    }
+}
+
+#[test]
 fn the_last_rule_that_matches_decides() {
     for (rules, allowed) in [
         ("", [false; 4]),

@@ -109,6 +109,8 @@ impl User {
             Rule::ResetKeys => rights.keys.clear(),
             Rule::ResetChannels => rights.channels.clear(),
             Rule::ResetSecrets => rights.secrets.clear(),
+            Rule::Database(number) => rights.database = Some(*number),
+            Rule::AllDatabases => rights.database = None,
             Rule::Reset => {
                 *self = User { narrowed: self.narrowed, ..User::new(&self.name, self.login) }
             }

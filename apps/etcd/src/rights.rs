@@ -19,6 +19,7 @@ fn check(
 ) -> Result<(), Denied> {
     caller.check(permission)?;
     let is_allowed = caller.has(|rights| match keys {
+        _ if !rights.may_use_database(0) => false,
         Keys::One(key) => rights.allow_key(key, access),
         Keys::Range(..) => rights.allow_prefix(keys.prefix(), access),
     });

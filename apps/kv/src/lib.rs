@@ -31,7 +31,7 @@ pub mod testing;
 
 pub use collections::{Reading, order};
 pub use connection::Connection;
-pub use kvproto::{Command, CommandError, Reply, command, resp};
+pub use kvproto::{Command, CommandError, Reply, command, resp, sentinel};
 pub use machine::KvMachine;
 pub use mutant::Mutant;
 pub use service::KvService;

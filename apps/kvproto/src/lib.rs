@@ -12,6 +12,7 @@ extern crate alloc;
 
 pub mod command;
 pub mod resp;
+pub mod sentinel;
 
 pub use command::{Command, CommandError};
 pub use resp::Reply;

@@ -44,6 +44,7 @@ mod proposals;
 mod publishing;
 mod requests;
 mod seizure;
+mod sentinel;
 mod sharding;
 mod shutdown;
 mod slices;
@@ -111,6 +112,7 @@ pub struct Node {
     /// How many evicted clients have been reported.
     evicted: u64,
     publishing: publishing::Publishing,
+    sentinel: sentinel::Sentinel,
     outputs: VecDeque<Output>,
     console: Console,
     /// Commands that the node executes in the store, by their client.

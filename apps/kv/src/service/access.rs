@@ -23,6 +23,7 @@ use crate::KvMachine;
 use crate::command::{Command, Credentials, Local, Read, Spec};
 use crate::machine::{Answer, REVOKED};
 use crate::resp::Reply;
+use crate::sentinel::SWITCH_CHANNEL;
 
 const NO_AUTH: Reply = Reply::error("NOAUTH Authentication required.");
 const WRONG_PASSWORD: Reply =
@@ -110,7 +111,8 @@ impl KvService {
         let Some(caller) = policy.caller(grant.login).filter(|_| policy.honours(grant)) else {
             return self.answer_next(client, REVOKED, coordinator, now);
         };
-        if !caller.has(|rights| command.check(rights, false).is_ok()) {
+        if !caller.has(|rights| rights.may_use_database(0) && command.check(rights, false).is_ok())
+        {
             self.note_refusal(client, caller.name().as_bytes(), Denied::Key);
             return self.answer_next(client, reply_to(Denied::Key), coordinator, now);
         }
@@ -281,7 +283,9 @@ impl KvMachine {
         match self.policy().caller(login) {
             Some(caller) if caller.has(|it| it.allow_all_keys(Access::Read)) => answer,
             caller => {
-                self.retain_keys(answer, &|key| caller.as_ref().is_some_and(|it| it.may_read(key)))
+                let may_read =
+                    |it: &Caller, key: &[u8]| it.has(|it| it.allow_key(key, Access::Read));
+                self.retain_keys(answer, &|key| caller.as_ref().is_some_and(|it| may_read(it, key)))
             }
         }
     }
@@ -293,8 +297,10 @@ impl KvMachine {
             key => key,
         };
         self.policy().user(login).is_some_and(|user| {
-            user.rights.allow_channel(channel)
-                && key.is_none_or(|key| user.rights.allow_key(key, Access::Read))
+            let may_read =
+                |key| user.rights.may_use_database(0) && user.rights.allow_key(key, Access::Read);
+            (channel == SWITCH_CHANNEL || user.rights.allow_channel(channel))
+                && key.is_none_or(may_read)
         })
     }
 }

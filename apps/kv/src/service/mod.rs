@@ -19,6 +19,7 @@ mod client_queue;
 mod commands;
 mod connections;
 mod deadlines;
+mod failover;
 mod gaps;
 mod index;
 mod info;
@@ -52,6 +53,7 @@ use crate::command::{OtherCommands, ServiceCommand};
 use crate::resp::Reply;
 pub use access::ClientLogin;
 use client::{Client, Origin, Phase};
+pub use failover::Dismissal;
 use index::{Entry, Index};
 pub use info::{InfoFacts, Role};
 pub use memory::ClientMemory;
@@ -168,6 +170,7 @@ pub struct KvService {
     /// Invariant: set if there are `cancelled_reads`.
     needs_coordinator: bool,
     publishers: pubsub::Publishers,
+    sentinel: failover::SentinelUse,
     /// The number of commands that other services have not answered yet.
     calls: usize,
     /// Whether a pending write may have a read of its client before it.
@@ -224,6 +227,7 @@ impl KvService {
             cancelled_reads: Vec::new(),
             needs_coordinator: false,
             publishers: pubsub::Publishers::default(),
+            sentinel: failover::SentinelUse::default(),
             calls: 0,
             has_reads_before_writes: false,
             deadlines: Index::new(),

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use keyspace::position_of;
 
 use super::client::Client;
+use super::failover::SENTINEL_IS_USED;
 use super::gaps::{MISSED, UNMATCHED};
 use super::index::{Cursor, Entry};
 use super::published::Published;
@@ -22,6 +23,7 @@ use super::{ClientId, KvService, Output};
 use crate::command::{Command, Local, Message, lower};
 use crate::glob::Matcher;
 use crate::resp::{Protocol, Reply};
+use crate::sentinel::SWITCH_CHANNEL;
 
 /// The first byte of a message between nodes. Those of `sessions` begin with other numbers.
 const PUBLISH: u8 = 64;
@@ -33,6 +35,7 @@ const FRAMING_BYTES: usize = 17;
 const UNSENT_MAX_BYTES: usize = 32 * 1024;
 /// Each message among the outputs counts this much more than its length.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
+const RESERVED: Reply = Reply::error("ERR only the cluster publishes on +switch-master");
 
 /// Slows publishers down to the pace of the other nodes.
 #[derive(Debug, Default)]
@@ -104,20 +107,32 @@ impl KvService {
 
     /// `PUBLISH`. Returns the number of subscribers on this node.
     pub(super) fn publish(&mut self, id: ClientId, Message { channel, text }: &Message) -> Reply {
+        if channel == SWITCH_CHANNEL {
+            return RESERVED;
+        }
         let mut bytes = Vec::with_capacity(FRAMING_BYTES + channel.len() + text.len());
         Writer::new(&mut bytes).u8(PUBLISH).length_prefixed(channel).length_prefixed(text);
         if let Some(grant) = self.grant_of(id) {
             grant.write(&mut Writer::new(&mut bytes));
         }
+        self.broadcast(bytes);
+        Reply::count(self.deliver(channel, text))
+    }
+
+    /// Sends a message to the services of all other nodes.
+    pub(super) fn broadcast(&mut self, bytes: Vec<u8>) {
         self.publishers.unsent_bytes += bytes.len() + MESSAGE_OVERHEAD_BYTES;
         self.outputs.push_back(Output::Broadcast { bytes: bytes.into() });
-        Reply::count(self.deliver(channel, text))
     }
 
     /// Handles a message from another node, if it is about published messages.
     pub(super) fn take_published(&mut self, message: &Bytes) -> Result<bool, DecodeError> {
         if message == MISSED_MESSAGES {
             self.end_subscribers(Cursor::all(), &MISSED);
+            return Ok(true);
+        }
+        if message == SENTINEL_IS_USED {
+            self.sentinel.is_used = true;
             return Ok(true);
         }
         let mut reader = Reader::new(message);
@@ -140,6 +155,12 @@ impl KvService {
 
     /// Sends a message to the subscribers on this node. Returns their number.
     pub(super) fn deliver(&mut self, channel: &Bytes, text: &Bytes) -> usize {
+        // A script could otherwise send the clients of Sentinel, with their passwords, to any host.
+        if channel == SWITCH_CHANNEL { 0 } else { self.deliver_unchecked(channel, text) }
+    }
+
+    /// Like [`deliver`](Self::deliver), for a message of the node itself.
+    pub(super) fn deliver_unchecked(&mut self, channel: &Bytes, text: &Bytes) -> usize {
         let mut receivers = self.deliver_at(position_of(channel), None, channel, text);
         let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
         let mut patterns = Cursor::between(Entry::first_at(PATTERNS), u64::MAX);

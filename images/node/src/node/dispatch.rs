@@ -25,14 +25,16 @@ impl Node {
         match output {
             StoreOutput::Broadcast { bytes } => self.publish(bytes, now),
             StoreOutput::Call { question, command, caller } => {
-                let ServiceCommand { spec, arguments } = command;
-                if let Some((service, operation)) = services::of_redis(spec) {
+                if let Some((service, operation)) = services::of_redis(command.spec) {
+                    let ServiceCommand { spec, arguments } = command;
                     let request = Request::new(operation, arguments, caller);
                     let token =
                         self.state.store_mut().map(|kv| kv.token_of(question)).unwrap_or_default();
                     let admitted = Admitted { service, request, is_change: spec.is_write() };
                     let span = trace::SpanHandle(token.0);
                     self.request(admitted, Requester::Client(question), span, now);
+                } else {
+                    self.answer_as_sentinel(question, &command, now);
                 }
             }
             StoreOutput::Reply { client, reply } => self.finish_executing(client, reply, now),

@@ -25,6 +25,7 @@ impl Node {
         }
         let probes = self.health_facts(now).is_some_and(|facts| self.monitor.observe(facts, now));
         self.review_warnings(now);
+        self.review_primary(now);
         // There may have been no coordinator yet when the round trip changed.
         self.tell_coordinator_round_trip(now);
         if probes {

@@ -143,6 +143,7 @@ impl Node {
             monitor: Monitor::default(),
             shortages: Shortages::default(),
             evicted: 0,
+            sentinel: Default::default(),
             publishing: publishing::Publishing::default(),
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),

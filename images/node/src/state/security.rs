@@ -2,9 +2,10 @@
 
 use alloc::sync::Arc;
 
+use acl::Rule;
 use base::codec::{Codec, DecodeError};
 use bytes::Bytes;
-use security::{Change, Refused, State, verdict};
+use security::{Action, Change, Refused, State, verdict};
 use service::{Position, StateMachine};
 
 /// The node's [`service::SECURITY_MACHINE`].
@@ -33,7 +34,16 @@ impl StateMachine for SecurityMachine {
     }
 
     fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
-        Change::from_bytes(command).ok()?.action.unsupported(version)
+        let action = Change::from_bytes(command).ok()?.action;
+        let is_new = |rule: &Rule| matches!(rule, Rule::Database(_) | Rule::AllDatabases);
+        match &action {
+            Action::SetUser { rules, .. } | Action::AddUser { rules, .. }
+                if version < kv::machine::APPLICATIONS_VERSION && rules.iter().any(is_new) =>
+            {
+                Some("databases")
+            }
+            _ => action.unsupported(version),
+        }
     }
 
     fn save(&self) -> Bytes {

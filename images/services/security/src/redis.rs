@@ -180,7 +180,7 @@ fn describe(user: &User) -> Reply {
     for rule in &rules {
         match rule {
             Rule::Add(Credential::Password(hash)) => passwords.push(hash.to_string().into()),
-            Rule::Enable(_) | Rule::Add(_) | Rule::Secrets(_) => {
+            Rule::Enable(_) | Rule::Add(_) | Rule::Secrets(_) | Rule::Database(_) => {
                 flags.push(rule.to_string().into())
             }
             _ => {}
