@@ -12,7 +12,7 @@ use super::cells::{CellId, Cells};
 use super::extension::{Link, Number};
 use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
 
-/// Old items take at most the capacity divided by this, and only what the data leaves.
+/// Without [room](Keyspace::set_room), old items take at most the capacity divided by this.
 const HISTORY_SHARE: usize = 4;
 /// The data leaves at least the capacity divided by this for the history.
 const RESERVED_SHARE: usize = 16;
@@ -22,8 +22,8 @@ const CELLS_PER_CHANGE: usize = 16;
 pub const CHANGES_MAX: usize = 100_000;
 /// Maximum number of dropped changes that stay in memory for [readers](Keyspace::hold).
 const HELD_MAX: u64 = 32_768;
-/// Readers may hold changes only while this many cells are available: those of one and a half entries.
-const HOLDING_CELLS_MIN: usize = ENTRY_CELLS_MAX * 3 / 2;
+/// Readers may hold changes only while this many cells are available beyond what the next entry needs.
+const HOLDING_CELLS_MIN: usize = ENTRY_CELLS_MAX / 2;
 /// An entry frees this many dropped changes for each change that it adds.
 const FREED_PER_ADDED: usize = 2;
 /// Maximum number of dropped changes that an entry frees.
@@ -210,7 +210,8 @@ impl Keyspace {
         let added = self.history.seal(&mut self.cells);
         // An entry may have written keys after it has flushed the others.
         self.history.drop_through(&self.cells, self.history.revisions.dropped);
-        let cells_max = (capacity / HISTORY_SHARE).min(capacity.saturating_sub(self.data_cells));
+        let left = capacity.saturating_sub(self.data_cells + self.extra_cells(self.data_cells));
+        let cells_max = if self.room > 0 { left } else { left.min(capacity / HISTORY_SHARE) };
         let changes_max = (capacity / CELLS_PER_CHANGE).min(CHANGES_MAX);
         let changes_max = if self.is_ordered() { changes_max } else { 0 };
         while self.history.cells > cells_max || self.history_len() > changes_max {
@@ -295,7 +296,7 @@ impl Keyspace {
 
     fn is_first_change_needed(&self) -> bool {
         let History { first, flushed, kept, held, .. } = self.history;
-        let can_afford = self.cells.available() >= HOLDING_CELLS_MIN
+        let can_afford = self.cells.available() >= self.cells_needed() + HOLDING_CELLS_MIN
             && !self.cells.owes()
             && kept - first <= HELD_MAX;
         let is_read =

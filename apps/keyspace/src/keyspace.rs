@@ -27,8 +27,8 @@ use crate::hash::{position_of, siphash};
 /// The first release counts this many bytes per item in addition to its key and value.
 const FIRST_RELEASE_OVERHEAD_BYTES: usize = 320;
 
-/// Maximum number of cells that a log entry allocates: enough for any command of the first release.
-/// Writes that need more are refused. An entry is only applied while this many cells are free.
+/// Number of cells that any log entry may allocate: enough for any command of the first release. It may get
+/// [more](Keyspace::entry_cells_max).
 pub const ENTRY_CELLS_MAX: usize = {
     let pairs = limits::KV_FIRST_RELEASE_WORDS_MAX / 2;
     cells_for(limits::KV_COMMAND_MAX_BYTES) + pairs * (item_cells(0, 0) + 1)
@@ -106,6 +106,10 @@ pub struct Keyspace {
     pub(super) len: usize,
     /// Invariant: the number of cells of all keys.
     pub(super) data_cells: usize,
+    /// What `data_cells` was when the current entry began.
+    pub(super) data_cells_before_entry: usize,
+    /// See [`Keyspace::set_room`].
+    pub(super) room: usize,
     /// Invariant: the size of all keys, as counted by the first release.
     first_release_bytes: usize,
     /// Invariant: the number of cells of orphaned items.
@@ -144,6 +148,8 @@ impl Keyspace {
             incomplete: None,
             len: 0,
             data_cells: 0,
+            data_cells_before_entry: 0,
+            room: 0,
             first_release_bytes: 0,
             orphan_cells: 0,
             random_tries: 0,
@@ -180,6 +186,7 @@ impl Keyspace {
     /// with [`Keyspace::seal`].
     pub fn begin_entry(&mut self, index: LogIndex) {
         self.index = index;
+        self.data_cells_before_entry = self.data_cells;
     }
 
     /// At most so many cells are needed for an item.

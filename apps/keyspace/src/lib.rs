@@ -16,6 +16,7 @@ mod leases;
 mod lending;
 mod ordering;
 mod ranges;
+mod room;
 mod saving;
 mod table;
 mod treap;

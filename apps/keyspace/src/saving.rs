@@ -91,6 +91,7 @@ impl Keyspace {
     pub fn reset(&mut self) {
         self.clear();
         self.ordered_below = 0;
+        self.room = 0;
         self.history.freed = 0;
         self.has_kinds = false;
         self.history.revisions = Revisions::default();

@@ -12,7 +12,7 @@ use base::LogIndex;
 
 use super::cells::CellId;
 use super::deadlines::compare_positions;
-use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
+use super::keyspace::Keyspace;
 use super::table::{Bucket, Table};
 
 /// Maximum number of tables that are set aside. Further entries wait until their memory is freed.
@@ -257,6 +257,6 @@ impl Keyspace {
     /// Whether there is enough memory for any log entry. If not, entries wait until memory is freed.
     #[inline]
     pub fn has_room_for_entry(&self) -> bool {
-        self.cells.available() >= ENTRY_CELLS_MAX && self.flushed.len() < FLUSHED_MAX
+        self.has_cells_for_entry() && self.flushed.len() < FLUSHED_MAX
     }
 }

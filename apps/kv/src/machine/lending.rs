@@ -1,15 +1,33 @@
 //! Lends memory of the store to others.
 
-use keyspace::{CELL_BYTES, ENTRY_CELLS_MAX, Keyspace};
+use keyspace::{CELL_BYTES, Keyspace};
 
-use super::KvMachine;
+use super::{APPLICATIONS_VERSION, KvMachine};
 
 impl KvMachine {
     /// Limits the data to this many bytes, if that is less than the settings allow. It decides which writes
     /// are rejected, so all nodes must call it between the same entries, and after every restore.
     pub fn set_ceiling(&mut self, bytes: u64) {
         self.ceiling = usize::try_from(bytes / CELL_BYTES as u64).unwrap_or(usize::MAX);
+        self.follow_capacity();
+    }
+
+    /// Tells the keyspace of a new capacity or version.
+    pub(super) fn follow_capacity(&mut self) {
+        self.keyspace.set_room(self.room());
         self.seal();
+    }
+
+    /// The argument for [`Keyspace::set_room`].
+    pub(super) fn room(&self) -> usize {
+        let has_room = self.settings.version >= APPLICATIONS_VERSION && self.restore.is_none();
+        if has_room { self.capacity() } else { 0 }
+    }
+
+    /// Maximum number of cells that the entry that is being applied may allocate, whatever it frees. It is
+    /// the same on all nodes, and [`can_apply`](Self::can_apply) has made sure that they are available.
+    pub fn entry_cells_max(&self) -> usize {
+        self.keyspace.entry_cells_max()
     }
 
     /// Maximum number of cells for the data.
@@ -44,7 +62,7 @@ impl KvMachine {
     /// Whether the next part of a snapshot has to wait for memory that is lent.
     pub fn is_short_by_lending(&self) -> bool {
         let cells = self.keyspace.cells();
-        cells.is_reduced() && cells.available() < ENTRY_CELLS_MAX
+        cells.is_reduced() && cells.available() < self.keyspace.cells_needed()
     }
 
     /// Whether lent memory is not returned because replies need values that are stored there.

@@ -357,7 +357,7 @@ impl KvMachine {
         }
         self.settings =
             Settings { version: settings.version.max(self.settings.version), ..settings };
-        self.seal();
+        self.follow_capacity();
     }
 
     /// Skips the entry at `index`, which is not for a state machine: a leader's no-op, for example.

@@ -461,6 +461,7 @@ impl KvMachine {
         self.sessions = core::mem::take(&mut restore.sessions);
         let states = restore.take_states();
         self.restore = None;
+        self.keyspace.set_room(self.room());
         Ok(Restored { applied, states })
     }
 }
