@@ -56,6 +56,15 @@ errors! {
     NeedsTls PermissionDenied "coterie: this cluster is locked; connect with TLS and a user"
     FromBrowser PermissionDenied "coterie: web pages may not use this port"
     Unsupported Unimplemented "coterie: this request is not supported"
+    NotLeader FailedPrecondition "etcdserver: not leader"
+    BadTransferee FailedPrecondition "etcdserver: bad leader transferee"
+    TransferTimedOut Unavailable "etcdserver: request timed out, leader transfer took too long"
+    UnknownService NotFound "unknown service"
+    StillFull FailedPrecondition
+        "coterie: the alarm ends by itself when the store has room; delete keys, or enlarge the nodes"
+    NoSnapshots Unimplemented
+        "coterie: there are no snapshots in etcd's format; use 'coterie backup', or copy the keys to \
+         etcd with 'etcdctl make-mirror'"
 }
 
 impl Error {

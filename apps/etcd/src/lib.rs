@@ -19,7 +19,7 @@ mod rights;
 mod server;
 mod store;
 
-pub use server::{Counts, Facts, Host, Member, Server};
+pub use server::{Counts, Facts, Host, Member, MethodCounts, Server, Version};
 pub use store::{execute, frees_memory};
 
 /// The version of the cluster from which the log may have commands of this crate.

@@ -221,6 +221,29 @@ protobuf::messages! {
     defragment_response {
         HEADER = 1 "header" ONE Nested[response_header],
     }
+    hash_kv_request {
+        REVISION = 1 "revision" ONE Int64,
+    }
+    hash_kv_response {
+        HEADER = 1 "header" ONE Nested[response_header],
+        HASH = 2 "hash" ONE Uint32,
+        COMPACT_REVISION = 3 "compact_revision" ONE Int64,
+        HASH_REVISION = 4 "hash_revision" ONE Int64,
+    }
+    move_leader_request {
+        TARGET_ID = 1 "targetID" ONE Uint64,
+    }
+    move_leader_response {
+        HEADER = 1 "header" ONE Nested[response_header],
+    }
+    snapshot_request {}
+    snapshot_response {}
+    health_check_request {
+        SERVICE = 1 "service" ONE Text,
+    }
+    health_check_response {
+        STATUS = 1 "status" ONE Enum{"UNKNOWN" "SERVING" "NOT_SERVING" "SERVICE_UNKNOWN"},
+    }
     authenticate_request {
         NAME = 1 "name" ONE Text,
         PASSWORD = 2 "password" ONE Text,

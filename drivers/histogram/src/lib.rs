@@ -6,9 +6,11 @@
 #![forbid(unsafe_code)]
 
 mod compact;
+mod durations;
 mod latencies;
 
 pub use compact::LatencyHistogram;
+pub use durations::Durations;
 pub use latencies::Latencies;
 
 /// The counters of one power of two.

@@ -1,6 +1,7 @@
 //! The node's metrics in the text format of Prometheus (version 0.0.4), or as OpenMetrics.
 
 mod distributions;
+pub(crate) mod etcd;
 mod store;
 
 use alloc::string::String;

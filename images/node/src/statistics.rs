@@ -1,6 +1,10 @@
 //! What the machine and the connections report about themselves.
 
-use base::Duration;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId};
+use histogram::Durations;
+use net::links::Links;
 use traffic::views::StackCounters;
 
 /// Statistics of the machine, for reports.
@@ -51,4 +55,35 @@ pub(crate) struct ClientCounts {
 pub(crate) struct TlsCounts {
     pub(crate) established: u64,
     pub(crate) failed: u64,
+}
+
+/// What only the metrics on the etcd port show of the network.
+#[derive(Debug, Default)]
+pub(crate) struct EtcdTraffic {
+    /// Bytes from clients, without the overhead of TLS.
+    pub(crate) received_bytes: u64,
+    /// Bytes to clients, without the overhead of TLS.
+    pub(crate) sent_bytes: u64,
+    /// Samples of the round trips to other nodes.
+    pub(crate) round_trips: Vec<(NodeId, Durations)>,
+}
+
+impl EtcdTraffic {
+    /// A link that has been silent for longer has no current round trip.
+    const SILENT_MAX: Duration = Duration::from_secs(5);
+
+    /// Samples the smoothed round trips, as etcd does. Doing so for each scrape costs other nodes nothing.
+    pub(crate) fn sample_round_trips(&mut self, links: &Links, now: Instant) {
+        let before = core::mem::take(&mut self.round_trips);
+        for (id, link) in links.status(now) {
+            let known = before.iter().find(|(peer, _)| *peer == id);
+            let mut samples = known.map(|(_, samples)| *samples).unwrap_or_default();
+            if let Some(rtt) = link.rtt
+                && link.silent.is_some_and(|silent| silent < Self::SILENT_MAX)
+            {
+                samples.record(rtt.as_nanos());
+            }
+            self.round_trips.push((id, samples));
+        }
+    }
 }

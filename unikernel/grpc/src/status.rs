@@ -33,6 +33,27 @@ pub enum Code {
 }
 
 impl Code {
+    /// The names of success and of all codes, by their numbers, as Go's servers show them in metrics.
+    pub const NAMES: [&str; 17] = [
+        "OK",
+        "Canceled",
+        "Unknown",
+        "InvalidArgument",
+        "DeadlineExceeded",
+        "NotFound",
+        "AlreadyExists",
+        "PermissionDenied",
+        "ResourceExhausted",
+        "FailedPrecondition",
+        "Aborted",
+        "OutOfRange",
+        "Unimplemented",
+        "Internal",
+        "Unavailable",
+        "DataLoss",
+        "Unauthenticated",
+    ];
+
     /// Adds the fields that report a failure with this code and text.
     pub fn add_fields(self, text: &[u8], fields: &mut Fields) {
         let mut message = String::new();

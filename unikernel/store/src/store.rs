@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, Term};
 use block::BlockCompletion;
+use histogram::Durations;
 use pool::Pool;
 
 use crate::error::{
@@ -398,6 +399,14 @@ impl Store {
         match &self.state {
             State::Ready(ready) => ready.status(),
             State::Recovering(_) | State::Moving(_) | State::Failed => Status::default(),
+        }
+    }
+
+    /// How long the flushes of the log have taken.
+    pub fn flush_durations(&self) -> Durations {
+        match &self.state {
+            State::Ready(ready) => ready.writer.flush_durations(),
+            State::Recovering(_) | State::Moving(_) | State::Failed => Durations::default(),
         }
     }
 

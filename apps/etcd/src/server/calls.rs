@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use acl::Caller;
-use base::IdMap;
+use base::{IdMap, Instant};
 use etcdapi::Method;
 use grpc::CallId;
 use kv::service::ClientId;
@@ -21,6 +21,8 @@ pub(super) struct Call {
     pub(super) client: Option<ClientId>,
     /// Whether the request has the metadata `hasleader`.
     pub(super) needs_leader: bool,
+    /// When the call has begun; `None` once its end has been counted.
+    pub(super) began: Option<Instant>,
     /// The memory that the client is charged for the call.
     pub(super) bytes: usize,
     /// The revision after which the call still has to read the history; see [`Task::lag`].
@@ -63,6 +65,7 @@ impl Calls {
         method: Method,
         caller: Caller,
         needs_leader: bool,
+        now: Instant,
     ) -> u64 {
         self.begun += 1;
         let number = self.begun;
@@ -71,6 +74,7 @@ impl Calls {
             task: Task::Receive,
             client: Some(client),
             needs_leader,
+            began: Some(now),
             bytes: 0,
             lag: None,
             is_ready: true,

@@ -2,18 +2,19 @@
 
 use alloc::collections::VecDeque;
 
-use acl::{Caller, Denied, Policy, Refusal, Transport};
+use acl::{Caller, Denied, Permission, Policy, Refusal, Transport};
 use base::Instant;
 use etcdapi::{METHODS, Method};
 use grpc::{CallId, Connection, Event, Pressure};
 use http1::RequestHead;
-use kv::KvService;
 use kv::service::ClientId;
+use kv::{KvMachine, KvService};
 
 use super::calls::{Call, Calls};
+use super::health::{self, Page};
 use super::host::Host;
 use super::login::LastLogin;
-use super::maintenance::{self, Page};
+use super::statistics::Statistics;
 use crate::error::Error;
 
 /// The memory that a connection takes at rest. The store counts anything beyond the resting memory as a long
@@ -25,6 +26,8 @@ const RESTING_CALL_BYTES: usize = 1024;
 const KEPT_CALLS: usize = 64;
 /// A connection is not read from while writes of this size wait for the log.
 const QUEUED_MAX_BYTES: usize = 512 * 1024;
+/// A connection gets no further page of metrics while it takes this much memory.
+const SCRAPER_MAX_BYTES: usize = 128 * 1024;
 
 /// A call of a client, under both of its names.
 pub(super) struct OpenCall {
@@ -160,10 +163,12 @@ impl Client {
     pub(super) fn poll(
         &mut self,
         calls: &mut Calls,
-        policy: &Policy,
+        statistics: &mut Statistics,
+        machine: &KvMachine,
         host: &mut dyn Host,
         now: Instant,
     ) -> bool {
+        let policy = machine.policy();
         let mut has_events = false;
         while let Some(event) = self.connection.poll_event() {
             has_events = true;
@@ -172,18 +177,31 @@ impl Client {
                     let method = Method::ALL[method];
                     let name = if is_grpc { "hasleader" } else { "grpc-metadata-hasleader" };
                     let needs_leader = head.fields.get(name) == Some(b"true");
+                    statistics.note_start(method);
                     match self.admit(method, is_grpc, &head, policy, host, now) {
                         Ok(caller) => {
-                            let number = calls.begin(self.id, call, method, caller, needs_leader);
+                            let number =
+                                calls.begin(self.id, call, method, caller, needs_leader, now);
                             self.calls.push_back(OpenCall { id: call, number });
                         }
-                        Err(error) => self.refuse(call, error, host),
+                        Err(error) => {
+                            statistics.note_end(method, Some(error.status().code), now, now);
+                            self.connection.finish(call, Err(error.status()));
+                            self.note_refusal(error, host);
+                        }
                     }
                 }
                 Event::Page { call, head } => {
-                    let Page { status, content_type, text } =
-                        maintenance::page(&head, &host.facts());
-                    self.connection.respond(call, status, content_type, text.as_bytes());
+                    let page = match head.path() {
+                        "/metrics" => self
+                            .admit_scrape(&head, policy, host, now)
+                            .and_then(|()| self.queue_scrape(call, statistics))
+                            .err(),
+                        _ => Some(health::page(&head, &host.facts(), machine)),
+                    };
+                    if let Some(Page { status, content_type, text }) = page {
+                        self.connection.respond(call, status, content_type, text.as_bytes());
+                    }
                 }
                 Event::Readable(call) | Event::Writable(call) => {
                     if let Some(at) = self.position(call) {
@@ -214,17 +232,56 @@ impl Client {
         // Any page can make a browser send JSON here, but never without this field.
         Error::FromBrowser
             .unless(is_grpc && !self.peer.is_encrypted || head.fields.get("origin").is_none())?;
-        Error::NeedsTls.unless(self.peer.is_encrypted || !policy.is_locked())?;
         match method {
+            // This tells no more than `/health`, and the probes of a kubelet have no TLS.
+            Method::HealthCheck | Method::HealthWatch => Ok(Caller::SYSTEM),
+            _ if policy.is_locked() && !self.peer.is_encrypted => Err(Error::NeedsTls),
             // Clients make these calls before they have a token. They use no right.
             Method::Authenticate | Method::MemberList => Ok(Caller::SYSTEM),
             _ => self.login.caller(self.peer, head, policy, host, now),
         }
     }
 
+    /// Metrics need the same user and permission as on the HTTP port.
     #[cold]
-    fn refuse(&mut self, call: CallId, error: Error, host: &mut dyn Host) {
-        self.connection.finish(call, Err(error.status()));
+    fn admit_scrape(
+        &mut self,
+        head: &RequestHead,
+        policy: &Policy,
+        host: &mut dyn Host,
+        now: Instant,
+    ) -> Result<(), Page> {
+        let refusal = |error: Error| {
+            let status = error.status();
+            Page::plain(
+                if error == Error::NoUser { 401 } else { status.code.http_status() },
+                status.message,
+            )
+        };
+        // A page that has pointed its own host name at this node sends no `Origin`.
+        if head.fields.get("user-agent").is_some_and(|it| it.starts_with(b"Mozilla/")) {
+            return Err(refusal(Error::FromBrowser));
+        }
+        let caller = self.admit(Method::Status, false, head, policy, host, now);
+        let caller =
+            caller.inspect_err(|error| self.note_refusal(*error, host)).map_err(refusal)?;
+        caller.check(&Permission::METRICS).map_err(|reason| {
+            let user = caller.name().into();
+            host.note_refusal(Refusal { user, address: self.peer.address, reason });
+            refusal(Error::Denied)
+        })
+    }
+
+    fn queue_scrape(&self, call: CallId, statistics: &mut Statistics) -> Result<(), Page> {
+        let has_room = self.connection.memory_bytes() < SCRAPER_MAX_BYTES;
+        match has_room && statistics.queue_scrape(self.id, call) {
+            true => Ok(()),
+            false => Err(Page::plain(429, "too many requests for metrics at once")),
+        }
+    }
+
+    #[cold]
+    fn note_refusal(&self, error: Error, host: &mut dyn Host) {
         let reason = match error {
             Error::NeedsTls => Denied::Clear,
             Error::NoUser | Error::InvalidToken => Denied::Credential,

@@ -7,6 +7,8 @@ use acl::{Login, Refusal, Transport};
 use base::NodeId;
 use crypto::Digest;
 
+use super::version::Version;
+
 /// The node's settings, and the state of consensus.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
@@ -24,6 +26,8 @@ pub struct Facts {
     pub needs_user: bool,
     /// While the users are known to be out of date: the only login that is served.
     pub sole_login: Option<acl::Login>,
+    /// The version that clients are told.
+    pub version: Version,
 }
 
 /// A member of the cluster.

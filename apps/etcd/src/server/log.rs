@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use acl::{Caller, Grant};
-use base::{Duration, Instant};
+use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use etcdapi::Method;
 use kv::KvMachine;
@@ -78,6 +78,8 @@ pub(super) struct Log {
     unsent: VecDeque<Resignation>,
     /// The resignations that wait for their results.
     sent: Vec<Resignation>,
+    /// The node that should lead the log, until this node has been asked to hand over.
+    pub(super) transfer: Option<NodeId>,
 }
 
 impl Log {

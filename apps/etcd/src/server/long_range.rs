@@ -118,7 +118,7 @@ impl LongRange {
 }
 
 /// Visits some more keys, until `visit` returns true. After the last one, the cursor is `None` again.
-fn step(
+pub(super) fn step(
     machine: &KvMachine,
     range: &Range<'_>,
     revision: u64,

@@ -1,55 +1,30 @@
-//! Calls and pages about the cluster and the node.
+//! Calls about the cluster and the node.
 
 use alloc::format;
 use alloc::vec::Vec;
 
 use acl::{Denied, Refusal};
 use etcdapi::{
-    Method, alarm_request, auth_status_response, authenticate_response, member,
-    member_list_response,
+    Method, alarm_member, alarm_request, alarm_response, auth_status_response,
+    authenticate_response, member, member_list_response,
 };
-use http1::RequestHead;
 use keyspace::CELL_BYTES;
 use protobuf::Encoder;
 
+use super::health::is_full;
 use super::host::{Facts, Member};
 use super::login;
 use super::turn::{Stop, Turn};
-use crate::encode::numbers;
+use crate::encode::{nested, numbers};
 use crate::error::Error;
 use crate::request::Fields;
 
-/// Kubernetes only asks for the progress of watches from this version on.
-const VERSION: &str = "3.5.13";
-const VERSIONS: &str = r#"{"etcdserver":"3.5.13","etcdcluster":"3.5.0"}"#;
-/// The action of an `AlarmRequest` that raises an alarm.
+/// The actions of an `AlarmRequest` besides listing.
 const ACTIVATE: u64 = 1;
-
-/// The response to a plain HTTP request.
-pub(super) struct Page {
-    pub(super) status: u16,
-    pub(super) content_type: &'static str,
-    pub(super) text: &'static str,
-}
-
-/// Answers a request that is not a call, such as a health check.
-pub(super) fn page(head: &RequestHead, facts: &Facts) -> Page {
-    let json = |status, text| Page { status, content_type: "application/json", text };
-    let plain = |status, text| Page { status, content_type: "text/plain; charset=utf-8", text };
-    let (path, query) = head.target.split_once('?').unwrap_or((&head.target, ""));
-    let is_healthy = facts.leader.is_some() || query.split('&').any(|it| it == "serializable=true");
-    match (path, is_healthy) {
-        ("/version", _) => json(200, VERSIONS),
-        ("/health", true) => json(200, r#"{"health":"true","reason":""}"#),
-        ("/health", false) => json(503, r#"{"health":"false","reason":"RAFT NO LEADER"}"#),
-        ("/livez", _) | ("/readyz", true) => plain(200, "ok\n"),
-        ("/readyz", false) => plain(503, "no leader\n"),
-        _ => plain(
-            404,
-            "this port has version 3 of etcd's API; the console and /metrics are on the HTTP port\n",
-        ),
-    }
-}
+const DEACTIVATE: u64 = 2;
+/// The types of alarms. In a request, `NONE` stands for all.
+const NONE: u64 = 0;
+const NOSPACE: u64 = 1;
 
 /// Answers a call that needs no keys.
 pub(super) fn answer(turn: &mut Turn<'_>, request: &[u8]) -> Result<(), Stop> {
@@ -66,9 +41,7 @@ pub(super) fn answer(turn: &mut Turn<'_>, request: &[u8]) -> Result<(), Stop> {
             }
         }
         Method::Status => write_status(turn, &mut out),
-        Method::Alarm => {
-            Error::Unsupported.unless(request.bits(alarm_request::ACTION) != ACTIVATE)?
-        }
+        Method::Alarm => write_alarms(turn, &request, &mut out)?,
         Method::Authenticate => {
             turn.await_confirmation()?;
             let token = login::authenticate(&request, turn.machine().policy(), turn.facts);
@@ -108,15 +81,30 @@ fn write_member(Member { id, url, is_learner }: &Member, out: &mut Vec<u8>) {
     Encoder(out).close(start);
 }
 
+/// Every member has the whole store, so all of them have the alarm or none.
+fn write_alarms(turn: &Turn<'_>, request: &Fields<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+    let action = request.bits(alarm_request::ACTION);
+    Error::Unsupported.unless(action != ACTIVATE)?;
+    if is_full(turn.machine()) && matches!(request.bits(alarm_request::ALARM), NONE | NOSPACE) {
+        Error::StillFull.unless(action != DEACTIVATE)?;
+        for Member { id, .. } in turn.host.members() {
+            let fields =
+                [(alarm_member::MEMBER_ID, id.get().into()), (alarm_member::ALARM, NOSPACE)];
+            nested(out, alarm_response::ALARMS, &fields);
+        }
+    }
+    Ok(())
+}
+
 fn write_status(turn: &Turn<'_>, out: &mut Vec<u8>) {
     use etcdapi::status_response as field;
-    let Facts { node, leader, term, .. } = *turn.facts;
+    let Facts { node, leader, term, version, .. } = *turn.facts;
     let machine = turn.machine();
     // Clients divide by the size.
     let bytes =
         (machine.memory_bytes() + machine.keyspace().history_cells() * CELL_BYTES).max(CELL_BYTES);
     let is_learner = turn.host.members().iter().any(|it| it.id == node && it.is_learner);
-    Encoder(out).text(field::VERSION, VERSION);
+    Encoder(out).text(field::VERSION, &format!("{version}"));
     let fields = [
         (field::DB_SIZE, bytes as u64),
         (field::LEADER, leader.map_or(0, |id| id.get().into())),
@@ -129,5 +117,8 @@ fn write_status(turn: &Turn<'_>, out: &mut Vec<u8>) {
     numbers(out, &fields);
     if leader.is_none() {
         Encoder(out).text(field::ERRORS, Error::NoLeader.status().message);
+    }
+    if is_full(machine) {
+        Encoder(out).text(field::ERRORS, &format!("memberID:{node} alarm:NOSPACE "));
     }
 }

@@ -6,14 +6,19 @@
 mod calls;
 mod client;
 mod election;
+mod handover;
+mod hashing;
+mod health;
 mod host;
 mod interests;
 mod log;
 mod login;
 mod long_range;
 mod maintenance;
+mod statistics;
 mod task;
 mod turn;
+mod version;
 mod watch;
 mod watches;
 
@@ -24,6 +29,7 @@ use core::fmt;
 use acl::Transport;
 use base::{Duration, IdMap, Instant, limits};
 use etcdapi::{METHODS, Method};
+use grpc::Code;
 use kv::service::ClientId;
 use kv::{KvService, Mutant};
 use sessions::{Completion, Coordinator, PREFIX_BYTES, Ticket};
@@ -35,8 +41,11 @@ use election::Candidate;
 pub use host::{Facts, Host, Member};
 use interests::Interests;
 use log::Log;
+pub use statistics::MethodCounts;
+use statistics::Statistics;
 use task::Task;
 use turn::{STEP_BYTES, STEP_WORK, Stop, Turn, Wait};
+pub use version::Version;
 
 /// How long calls that insist on a leader still wait for an election, on a fast network.
 const LEADERLESS_MAX: Duration = Duration::from_millis(3 * limits::ELECTION_TIMEOUT_MAX_MS);
@@ -91,6 +100,7 @@ pub struct Server {
     progress_at: Option<Instant>,
     is_draining: bool,
     failed: u64,
+    statistics: Statistics,
 }
 
 impl fmt::Debug for Server {
@@ -152,7 +162,9 @@ impl Server {
             let may_receive = may_receive && !client.awaits_memory();
             let has_moved = transfer(&mut client.connection, may_receive);
             client.has_moved |= has_moved;
-            if !client.poll(&mut self.calls, kv.machine().policy(), host, now) && !has_moved {
+            let has_events =
+                client.poll(&mut self.calls, &mut self.statistics, kv.machine(), host, now);
+            if !has_events && !has_moved {
                 break client.charge(kv, now);
             }
         }
@@ -269,6 +281,9 @@ impl Server {
         let election_ends = || {
             now + LEADERLESS_MAX + coordinator.patience().round_trip().times(ELECTION_ROUND_TRIPS)
         };
+        if self.cut_off_at.is_some() && facts.leader.is_some() {
+            calls.wake_all(|call| matches!(call.task, Task::Probe(_)));
+        }
         self.cut_off_at =
             facts.leader.is_none().then(|| self.cut_off_at.unwrap_or_else(election_ends));
         let situation = Situation {
@@ -324,6 +339,8 @@ impl Server {
             None
         } else if self.is_draining {
             Some(Error::Stopped.into())
+        } else if matches!(state.method, Method::HealthCheck | Method::HealthWatch) {
+            None
         } else if is_revoked {
             // With these errors, clients open a stream again, and repeat another call with a new token.
             let is_stream = METHODS[state.method as usize].streams_responses;
@@ -350,6 +367,7 @@ impl Server {
         let had_written = call.state.has_written;
         let Some((id, client)) = call.client.and_then(|id| Some((id, self.clients.get_mut(&id)?)))
         else {
+            self.count_end(&mut call, Some(Code::Cancelled), now);
             self.abandon(call, coordinator, now);
             return 0;
         };
@@ -367,6 +385,7 @@ impl Server {
             interests: &mut self.interests,
             host,
             facts,
+            is_cut_off: self.situation.is_cut_off,
             now,
             work: 0,
         };
@@ -395,12 +414,20 @@ impl Server {
         };
         client.connection.finish(call.state.id, result);
         client.forget(call.state.id);
+        self.count_end(&mut call, result.err().map(|status| status.code), now);
         if result.is_err() {
             self.failed += 1;
             call.client = None;
             self.abandon(call, coordinator, now);
         }
         work
+    }
+
+    /// A call that has failed may get further turns, to leave its queue. Only its first end counts.
+    fn count_end(&mut self, call: &mut Call, failure: Option<Code>, now: Instant) {
+        if let Some(began) = call.began.take() {
+            self.statistics.note_end(call.state.method, failure, began, now);
+        }
     }
 
     /// Keeps a call until its next turn. With `is_ready`, it waits for nothing but that turn.

@@ -3,12 +3,16 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use acl::Area;
 use etcdapi::{Method, campaign_request};
 use keyspace::Keys;
 use kv::Mutant;
 use protobuf::{Encoder, Message};
 
 use super::election::{self, Candidate, Observer};
+use super::handover::Handover;
+use super::hashing::Hashing;
+use super::health::Probe;
 use super::interests::Interests;
 use super::long_range::LongRange;
 use super::maintenance;
@@ -40,6 +44,9 @@ pub(super) enum Task {
     Watch(Box<Watches>),
     Campaign(Candidate),
     Observe(Box<Observer>),
+    Hash(Box<Hashing>),
+    MoveLeader(Handover),
+    Probe(Probe),
     Done,
 }
 
@@ -67,6 +74,9 @@ impl Task {
                 Task::Watch(watches) => watches.advance(turn).map(|()| Task::Done)?,
                 Task::Campaign(candidate) => candidate.advance(turn).map(|()| Task::Done)?,
                 Task::Observe(observer) => observer.advance(turn).map(|()| Task::Done)?,
+                Task::Hash(hashing) => hashing.advance(turn).map(|()| Task::Done)?,
+                Task::MoveLeader(handover) => handover.advance(turn).map(|()| Task::Done)?,
+                Task::Probe(probe) => probe.advance(turn).map(|()| Task::Done)?,
                 Task::Done => return turn.flush(),
             }
         }
@@ -85,6 +95,7 @@ impl Task {
     pub(super) fn lag(&self) -> Option<u64> {
         match self {
             Task::LongRange(range) => Some(range.revision),
+            Task::Hash(hashing) => Some(hashing.revision),
             Task::Watch(watches) => watches.lag(),
             Task::Observe(observer) => observer.lag(),
             _ => None,
@@ -102,7 +113,8 @@ impl Task {
 
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
-            Task::Receive | Task::Done => 0,
+            Task::Receive | Task::MoveLeader(_) | Task::Probe(_) | Task::Done => 0,
+            Task::Hash(hashing) => hashing.memory_bytes(),
             Task::Write { request, .. } | Task::Read { request, .. } | Task::Maintain(request) => {
                 request.capacity()
             }
@@ -141,7 +153,7 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
             caller.check(&rights::SET)
         }
         Method::LeaseTimeToLive => caller.check(&rights::GET),
-        Method::LeaseLeases => rights::to_read(caller, Keys::ALL),
+        Method::LeaseLeases | Method::HashKv => rights::to_read(caller, Keys::ALL),
         Method::Lock | Method::Campaign | Method::Leader | Method::Observe => {
             let queue = Queue::named(Fields::of(&request).bytes(campaign_request::NAME))?;
             let keys = queue.keys();
@@ -154,6 +166,12 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
             let right = if method == Method::Proclaim { rights::to_put } else { rights::to_delete };
             right(caller, Keys::One(queue::key_of(method, &Fields::of(&request))?))
         }
+        Method::MoveLeader => {
+            turn.allow(caller.check(&Area::Members.change()))?;
+            return Ok(Task::MoveLeader(Handover::new(turn, &request)?));
+        }
+        Method::HealthCheck | Method::HealthWatch => return Ok(Task::Probe(Probe::new(&request))),
+        Method::Snapshot => return Err(Error::NoSnapshots),
         _ => return Ok(Task::Maintain(request)),
     };
     turn.allow(verdict)?;
@@ -221,6 +239,7 @@ fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
             lease::describe(machine, caller, &Fields::of(request), now_ms, &mut out)?;
         }
         Method::LeaseLeases => lease::list(machine, &mut out)?,
+        Method::HashKv => return Ok(Task::Hash(Box::new(Hashing::new(machine, request)?))),
         Method::Leader => return Ok(election::tell_leader(turn, request).map(|()| Task::Done)?),
         Method::Observe => return Ok(Task::Observe(Box::new(Observer::new(turn, request)?))),
         method => match Operation::decode(method, request)? {

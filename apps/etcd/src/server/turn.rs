@@ -130,6 +130,8 @@ pub(super) struct Turn<'a> {
     pub(super) interests: &'a mut Interests,
     pub(super) host: &'a mut dyn Host,
     pub(super) facts: &'a Facts,
+    /// Whether the node has been without a leader for too long.
+    pub(super) is_cut_off: bool,
     pub(super) now: Instant,
     /// The work of this turn so far, in visits of a key.
     pub(super) work: usize,
@@ -253,7 +255,8 @@ impl Turn<'_> {
         self.retry()
     }
 
-    fn retry(&mut self) -> Stop {
+    /// Lets the call try again soon.
+    pub(super) fn retry(&mut self) -> Stop {
         if !core::mem::replace(&mut self.call.is_parked, true) {
             self.log.park(self.call.number, self.now);
         }

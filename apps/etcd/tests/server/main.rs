@@ -1,8 +1,10 @@
 //! The server with a store and a fake log. Messages are JSON in which bytes and numbers stand for themselves.
 
 mod client;
+mod health;
 mod limits;
 mod locks;
+mod maintenance;
 mod memory;
 mod node;
 mod ranges;

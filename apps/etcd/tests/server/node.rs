@@ -31,7 +31,9 @@ impl Host for EtcdHost {
     }
 
     fn members(&self) -> Vec<Member> {
-        vec![Member { id: self.facts.node, url: None, is_learner: false }]
+        let member =
+            |id, is_learner| Member { id: NodeId::new(id).unwrap(), url: None, is_learner };
+        vec![member(1, false), member(2, false), member(3, true)]
     }
 
     fn note_login(&mut self, _: Transport, _: acl::Login) {}
@@ -100,6 +102,7 @@ impl Node {
             token: None,
             needs_user: false,
             sole_login: None,
+            version: etcd::Version::default(),
         };
         let mut node = Node {
             kv: Fixture::new(Config { id, epoch: 1 }, 0, now),

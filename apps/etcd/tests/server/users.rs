@@ -48,6 +48,7 @@ fn a_user_stays_within_the_prefixes() {
         (LeaseKeepAlive, json!({"ID": 1})),
         (LeaseTimeToLive, json!({"ID": 1, "keys": true})),
         (LeaseLeases, json!({})),
+        (HashKv, json!({})),
         (Lock, json!({"name": "r"})),
         (Observe, json!({"name": "a"})),
         (Unlock, json!({"key": "a/1"})),
@@ -135,4 +136,25 @@ fn web_pages_are_refused() {
         node.connect(is_encrypted);
         node.check(Put, json!({"key": "a"}), "web pages");
     }
+}
+
+#[test]
+fn only_a_user_who_may_change_members_moves_the_leader() {
+    let mut node = Node::new();
+    log_in(&mut node, "password");
+    node.ok(MoveLeader, json!({"targetID": 1}));
+    set_rules(&mut node, "-@members");
+    node.check(MoveLeader, json!({"targetID": 2}), format!("error etcdserver: {DENIED}"));
+    assert_eq!(node.server.poll_transfer(), None);
+}
+
+#[test]
+fn a_locked_cluster_tells_its_health_to_anybody() {
+    let mut node = Node::new();
+    let watch = node.open(HealthWatch, json!({}));
+    node.gets(watch, json!([{"status": "SERVING"}]));
+    change(&mut node, |policy| policy.set_lock(true));
+    node.check(Status, json!({}), "locked");
+    node.check(HealthCheck, json!({}), json!({"status": "SERVING"}));
+    node.gets(watch, json!([]));
 }

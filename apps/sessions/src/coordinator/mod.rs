@@ -143,6 +143,8 @@ pub struct Counters {
     pub relayed: u64,
     /// Writes of other nodes rejected.
     pub refused: u64,
+    /// Times that this node has learned of a leader.
+    pub leaders: u64,
     /// Clock ticks proposed.
     pub ticks: u64,
     /// Messages of other nodes that were malformed or not acceptable.
@@ -228,6 +230,7 @@ impl Coordinator {
     /// Sets the current leader and term, as known to this node. Call this after every change of either.
     pub fn handle_leader(&mut self, leader: Option<NodeId>, term: Term, now: Instant) {
         if (self.leader, self.term) != (leader, term) {
+            self.counters.leaders += u64::from(leader.is_some());
             self.leader = leader;
             self.term = term;
             self.relay.clear();

@@ -17,10 +17,11 @@ use sessions::{Completion, Coordinator, Ticket};
 
 use super::insecure::InsecureClients;
 use super::protocol::{Context, NodeContext, Protocol};
-use super::{ConnectionKey, http, stack_mut};
+use super::{Clients, ConnectionKey, http, stack_mut};
 use crate::machines::ETCD;
 use crate::memory::MemoryPlan;
 use crate::settings::{ETCD_PORT, RESP_PORT};
+use crate::statistics::EtcdTraffic;
 use crate::web::Gate;
 
 /// What all etcd clients share.
@@ -32,13 +33,27 @@ pub(super) struct EtcdServer {
     is_draining: bool,
 }
 
+/// The server, and what the node keeps for it.
 #[derive(Debug)]
-struct Running {
-    server: Server,
+pub(crate) struct Running {
+    pub(crate) server: Server,
+    pub(crate) traffic: EtcdTraffic,
     /// The clients whose sockets have news.
     touched: Vec<ClientId>,
     /// Whether calls have used up the time of this iteration.
     is_paused: bool,
+}
+
+impl Clients {
+    /// The server of etcd's API, if a client has ever connected to it.
+    pub(crate) fn etcd(&self) -> Option<&Running> {
+        self.protocols.etcd.running.as_deref()
+    }
+
+    #[inline]
+    pub(crate) fn etcd_mut(&mut self) -> Option<&mut Running> {
+        self.protocols.etcd.running.as_deref_mut()
+    }
 }
 
 impl EtcdServer {
@@ -78,7 +93,8 @@ impl Protocol for EtcdServer {
             if self.is_draining {
                 server.drain();
             }
-            Box::new(Running { server, touched: Vec::new(), is_paused: false })
+            let traffic = EtcdTraffic::default();
+            Box::new(Running { server, traffic, touched: Vec::new(), is_paused: false })
         });
         running.server.open(context.client, context.transport(), context.kv, context.now);
     }
@@ -143,7 +159,8 @@ impl Protocol for EtcdServer {
 
     #[inline]
     fn work(&mut self, node: &mut NodeContext<'_>) -> bool {
-        let Some(Running { server, touched, is_paused }) = self.running.as_deref_mut() else {
+        let Some(Running { server, traffic, touched, is_paused }) = self.running.as_deref_mut()
+        else {
             return false;
         };
         let now = node.now;
@@ -160,7 +177,7 @@ impl Protocol for EtcdServer {
                 let Some(&socket) = node.sockets.get(&client) else { return };
                 let Some(stack) = stack_mut(node.stacks, socket.nic) else { return };
                 server.exchange(client, kv, host, now, &mut |connection, may_receive| {
-                    transfer(stack, socket.id, connection, may_receive, now)
+                    transfer(stack, socket.id, connection, may_receive, traffic, now)
                 });
             };
         for client in touched.drain(..) {
@@ -200,6 +217,7 @@ fn transfer(
     id: ConnectionId,
     connection: &mut grpc::Connection,
     may_receive: bool,
+    traffic: &mut EtcdTraffic,
     now: Instant,
 ) -> bool {
     let mut taken = 0;
@@ -221,6 +239,8 @@ fn transfer(
             stack.close(id);
         }
     }
+    traffic.received_bytes += taken as u64;
+    traffic.sent_bytes += sent as u64;
     taken + sent > 0
 }
 
@@ -252,6 +272,7 @@ impl Host for EtcdHost<'_> {
             token: self.gate.access.token,
             needs_user: self.gate.access.is_closed,
             sole_login: self.gate.sole_login,
+            version: self.gate.access.etcd_version,
         }
     }
 
@@ -277,7 +298,7 @@ mod tests {
     use service::Stop;
 
     use super::*;
-    use crate::tests::world::World;
+    use crate::tests::world::{World, statuses};
 
     const STATUS: &[u8] =
         b"POST /v3/maintenance/status HTTP/1.1\r\nHost: node\r\nContent-Length: 2\r\n\r\n{}";
@@ -296,5 +317,71 @@ mod tests {
         world.pass_ms(100);
         assert_eq!(world.machine.readable(client), 0, "the request is not served");
         assert!(world.is_closed(client));
+    }
+
+    fn get(world: &mut World, path: &str, fields: &str) -> String {
+        let client = world.connect_many(ETCD_PORT, 1)[0];
+        world.send(client, &format!("GET {path} HTTP/1.1\r\nHost: node\r\n{fields}\r\n"))
+    }
+
+    #[test]
+    fn a_setting_changes_the_version() {
+        let page = get(&mut World::start(), "/version", "");
+        assert!(page.ends_with(r#"{"etcdserver":"3.5.26","etcdcluster":"3.5.0"}"#), "{page}");
+
+        let mut world = World::with("coterie.etcd_version=3.6.5");
+        let page = get(&mut world, "/version", "");
+        assert!(page.ends_with(r#"{"etcdserver":"3.6.5","etcdcluster":"3.6.0"}"#), "{page}");
+        let client = world.connect_many(ETCD_PORT, 1);
+        assert!(world.send_bytes(&client, STATUS)[0].contains(r#""version":"3.6.5""#));
+    }
+
+    #[test]
+    fn the_metrics_are_current_and_documented() {
+        let mut world = World::start();
+        let client = world.connect_many(ETCD_PORT, 1);
+        world.send_bytes(&client, STATUS);
+        world.redis("SET a 1");
+        let page = get(&mut world, "/metrics", "");
+        let status =
+            r#"grpc_method="Status",grpc_service="etcdserverpb.Maintenance",grpc_type="unary""#;
+        for line in [
+            "etcd_server_has_leader 1",
+            "etcd_server_leader_changes_seen_total 1",
+            "etcd_debugging_mvcc_keys_total 1",
+            &format!(r#"grpc_server_handled_total{{grpc_code="OK",{status}}} 1"#),
+            &format!("grpc_server_handling_seconds_count{{{status}}} 1"),
+        ] {
+            assert!(page.lines().any(|it| it == line), "{line} is not in {page}");
+        }
+        assert!(!page.contains("etcd_disk_wal_fsync_duration_seconds_count 0"));
+        let manual = include_str!("../../../../docs/reference/metrics.md");
+        for name in page.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next()) {
+            assert!(manual.contains(&format!("| `{name}` |")), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_metrics_need_a_user_where_the_http_port_does() {
+        let hash = crypto::Digest::of(b"secret");
+        let mut world = World::with(&format!("coterie.http=token coterie.token_sha256={hash}"));
+        for (fields, status) in [
+            ("", "401"),
+            ("Authorization: Bearer wrong\r\n", "401"),
+            ("Authorization: Bearer secret\r\n", "200"),
+            ("Authorization: Bearer secret\r\nUser-Agent: Mozilla/5.0\r\n", "403"),
+        ] {
+            assert_eq!(statuses(&get(&mut world, "/metrics", fields)), [status], "{fields}");
+        }
+        assert_eq!(statuses(&get(&mut world, "/health", "")), ["200"]);
+    }
+
+    #[test]
+    fn scrapes_beyond_the_limit_are_refused_and_none_is_forgotten() {
+        let mut world = World::start();
+        let clients = world.connect_many(ETCD_PORT, 100);
+        let pages = world.send_all(&clients, "GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n");
+        let count = |status| pages.iter().filter(|it| statuses(it) == [status]).count();
+        assert!(count("200") >= 16 && count("200") + count("429") == 100, "{pages:?}");
     }
 }

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use core::fmt::Display;
 
+use histogram::Durations;
 use telemetry::{Page, Seconds};
 use traffic::Latencies;
 
@@ -12,22 +13,38 @@ pub(super) fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Lat
         let Some(nanos) = latencies.quantiles().percentile_ns(per_mille) else { continue };
         page.sample(name, &with(labels, "quantile", quantile), Seconds(nanos));
     }
-    totals(page, name, labels, latencies);
+    totals(page, name, labels, latencies.sum_ns(), latencies.count());
 }
 
 /// Adds the samples of a histogram: its buckets, sum and count.
 pub(super) fn histogram(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
-    let bucket = alloc::format!("{name}_bucket");
-    for (bound, count) in latencies.cumulative() {
-        page.sample(&bucket, &with(labels, "le", Seconds(bound)), count);
-    }
-    page.sample(&bucket, &with(labels, "le", "+Inf"), latencies.count());
-    totals(page, name, labels, latencies);
+    buckets(page, name, labels, &mut latencies.cumulative(), latencies.count());
+    totals(page, name, labels, latencies.sum_ns(), latencies.count());
 }
 
-fn totals(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
-    page.sample(&alloc::format!("{name}_sum"), labels, Seconds(latencies.sum_ns()));
-    page.sample(&alloc::format!("{name}_count"), labels, latencies.count());
+/// Adds the samples of a histogram that reaches to several seconds.
+pub(super) fn durations(page: &mut Page, name: &str, labels: &str, durations: &Durations) {
+    buckets(page, name, labels, &mut durations.cumulative(), durations.count());
+    totals(page, name, labels, durations.sum_ns(), durations.count());
+}
+
+fn buckets(
+    page: &mut Page,
+    name: &str,
+    labels: &str,
+    cumulative: &mut dyn Iterator<Item = (u64, u64)>,
+    total: u64,
+) {
+    let bucket = alloc::format!("{name}_bucket");
+    for (bound, count) in cumulative {
+        page.sample(&bucket, &with(labels, "le", Seconds(bound)), count);
+    }
+    page.sample(&bucket, &with(labels, "le", "+Inf"), total);
+}
+
+fn totals(page: &mut Page, name: &str, labels: &str, sum_ns: u64, count: u64) {
+    page.sample(&alloc::format!("{name}_sum"), labels, Seconds(sum_ns));
+    page.sample(&alloc::format!("{name}_count"), labels, count);
 }
 
 /// Adds a label to others.

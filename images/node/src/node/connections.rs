@@ -4,11 +4,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::Instant;
+use telemetry::Format;
 use trace::SpanHandle;
 
 use super::console::Terminal;
 use super::{Node, Requester};
 use crate::clients::{ConnectionKey, Shortage};
+use crate::metrics;
 use crate::state::Serving;
 use crate::web::{self, Answer};
 use crate::workers::Lender;
@@ -113,6 +115,31 @@ impl Node {
         for refusal in &refusals {
             self.note_refusal(refusal, now);
         }
+        let Some(etcd) = self.clients.etcd_mut() else { return };
+        if let Some(target) = etcd.server.poll_transfer() {
+            // The server has checked the target. If another transfer is in progress, the call times out.
+            let _ = self.replica.hand_over(Some(target), now);
+        }
+        if etcd.server.has_scrape() {
+            self.answer_etcd_scrape(now);
+        }
+    }
+
+    /// Renders one page of etcd's metrics, so that other work gets its turn before the next.
+    #[cold]
+    fn answer_etcd_scrape(&mut self, now: Instant) -> Option<()> {
+        self.clients.etcd_mut()?.traffic.sample_round_trips(&self.replica.member()?.links, now);
+        let etcd = self.clients.etcd()?;
+        let sources = metrics::etcd::Sources {
+            methods: etcd.server.method_counts(),
+            traffic: &etcd.traffic,
+            coordinator: self.state.coordinator()?,
+            started_seconds: self.origin_unix_nanos / 1_000_000_000,
+        };
+        let page = metrics::etcd::text(&self.view(&self.client_counts(), now), &sources);
+        self.clients.etcd_mut()?.server.answer_scrape(Format::Prometheus.content_type(), &page);
+        self.has_moved = true;
+        Some(())
     }
 
     /// Starts to render one watched report, so that other work gets its turn before the next.

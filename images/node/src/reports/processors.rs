@@ -72,6 +72,11 @@ pub(crate) fn list(view: &View<'_>) -> Listing {
         .build()
 }
 
+/// The time in which all processors together have worked.
+pub(crate) fn busy(view: &View<'_>) -> Duration {
+    rows(view).iter().fold(Duration::ZERO, |sum, row| sum + row.busy)
+}
+
 pub(crate) fn write_metrics(page: &mut Page, view: &View<'_>) {
     let rows = rows(view);
     page.gauge("coterie_processors", "Processors that the node uses.", rows.len());

@@ -8,7 +8,8 @@ use crypto::Digest;
 
 use super::ETCD_PORT;
 
-/// The settings `coterie.http`, `coterie.token_sha256`, `coterie.urls` and `coterie.etcd_urls`.
+/// The settings `coterie.http`, `coterie.token_sha256`, `coterie.urls`, `coterie.etcd_urls` and
+/// `coterie.etcd_version`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Access {
     /// Whether all requests need the token, and not only changes by browsers.
@@ -19,6 +20,8 @@ pub struct Access {
     pub urls: Urls,
     /// The URLs for etcd clients, if something forwards their port.
     pub etcd_urls: Option<Urls>,
+    /// The version that etcd clients are told.
+    pub etcd_version: etcd::Version,
 }
 
 impl Access {

@@ -199,6 +199,9 @@ impl Settings {
             }
             "coterie.urls" => access.urls = Urls::parse(value).ok_or(Urls::SYNTAX)?,
             "coterie.etcd_urls" => access.etcd_urls = Some(Urls::parse(value).ok_or(Urls::SYNTAX)?),
+            "coterie.etcd_version" => {
+                access.etcd_version = etcd::Version::parse(value).ok_or(etcd::Version::SYNTAX)?
+            }
             _ => unreachable!("the list of names has no others"),
         }
         Ok(())

@@ -24,6 +24,7 @@ impl Host for Alone {
             token,
             needs_user: false,
             sole_login: None,
+            version: etcd::Version::default(),
         }
     }
 

@@ -10,6 +10,8 @@ use base::{Duration, Instant, LogIndex};
 use block::BlockCompletion;
 
 use self::compaction::{Front, GivenUp};
+use histogram::Durations;
+
 use crate::batch::{Anchor, Gathered, Job, Tail};
 use crate::error::{Failure, PersistError};
 use crate::finding::{Finding, Name, Span};
@@ -106,6 +108,9 @@ struct Counts {
     batches: u64,
     records: u64,
     flushes: u64,
+    /// When the latest flush became due.
+    flush_began: Instant,
+    flush_durations: Durations,
 }
 
 impl Writer {
@@ -182,6 +187,10 @@ impl Writer {
 
     pub(crate) fn room(&self) -> (u64, u64) {
         self.planned.room(self.layout, self.layout.reserve_records()).unwrap_or((0, 0))
+    }
+
+    pub(crate) fn flush_durations(&self) -> Durations {
+        self.counts.flush_durations
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -384,6 +393,7 @@ impl Writer {
                 None => self.activity = Activity::ReadingTail { first, finding },
             },
             Activity::Writing { batch, transfers } if transfers.iter().all(Transfer::is_done) => {
+                self.counts.flush_began = now;
                 // Tag 0 means that the flush is not issued yet.
                 self.activity = Activity::Flushing { batch, tag: 0 };
             }
@@ -403,6 +413,7 @@ impl Writer {
     /// A batch is durable. Only now may the space that it frees be overwritten.
     fn settle(&mut self, batch: Batch, now: Instant) {
         self.counts.flushes += 1;
+        self.counts.flush_durations.record(now.since(self.counts.flush_began).as_nanos());
         self.durable = batch.end;
         match batch.given_up {
             GivenUp::Nothing => {}
