@@ -14,8 +14,9 @@ const PATCH: &str = "lua.patch";
 const FLAGS: &str = "-c -std=gnu11 -O1 -ffreestanding -fno-stack-protector -fcf-protection=none
     -fwrapv -fsigned-char -fno-strict-aliasing -ffp-contract=off
     -fno-inline-functions -Werror=implicit-function-declaration";
-const IMAGE_FLAGS: &str =
-    "-DPER_THREAD= -march=x86-64 -mno-red-zone -fno-pic -fno-asynchronous-unwind-tables";
+/// With a section for each function, `images/link-in-pages` can keep the functions within pages.
+const IMAGE_FLAGS: &str = "-DPER_THREAD= -march=x86-64 -mno-red-zone -fno-pic
+    -fno-asynchronous-unwind-tables -ffunction-sections";
 const HOST_FLAGS: &str = "-DPER_THREAD=_Thread_local -fPIE -fexceptions";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

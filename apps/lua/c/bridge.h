@@ -1,6 +1,7 @@
 // What C and Rust know of each other; src/bridge.rs has the same declarations.
 // The Rust functions never call back, so no long jump crosses a Rust frame.
 
+typedef enum { FIRST, SECOND } Edition;
 typedef enum { DONE, FAILED, NO_STEPS, NO_MEMORY, TOO_DEEP, REFUSED } Status;
 typedef enum { NIL, INTEGER, BULK, DOUBLE, STATUS, ERROR, ARRAY, MAP, SET, END } Kind;
 typedef enum { ACOS, ASIN, ATAN, COS, COSH, EXP, LOG, LOG10, SIN, SINH, SQRT, TAN, TANH,
@@ -10,6 +11,7 @@ typedef enum { ACOS, ASIN, ATAN, COS, COSH, EXP, LOG, LOG10, SIN, SINH, SQRT, TA
 typedef struct { Kind kind; long number; const char *data; } Item;
 
 typedef struct {
+    Edition edition;
     char *arena;
     size_t size, used;
     long steps;

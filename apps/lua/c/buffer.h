@@ -1,4 +1,5 @@
-// Replaces Lua's string buffers, whose many intermediate strings would fill an arena without a collector.
+// Replaces Lua's string buffers, which make many intermediate strings. In the second edition, a buffer that
+// outgrows `first` is a draft. It is the innermost draft whenever its function runs.
 
 typedef struct {
     lua_State *L;
@@ -14,10 +15,16 @@ static void buffer_start(lua_State *L, Buffer *buffer) {
     buffer->room = sizeof buffer->first;
 }
 
+// The first edition grows a buffer by half. That much spare room could keep a long text from fitting.
+enum { SPARE_MAX = 32 * 1024 };
+
 static void buffer_grow(Buffer *buffer, size_t more) {
-    size_t room = buffer->size + buffer->size / 2 + more;
-    if (buffer->data == buffer->first) buffer->data = memcpy(allocate(NULL, NULL, 0, room), buffer->first, buffer->size);
-    else buffer->data = allocate(NULL, buffer->data, buffer->room, room);
+    size_t spare = IS_SECOND && buffer->size / 2 > SPARE_MAX ? SPARE_MAX : buffer->size / 2;
+    size_t room = buffer->size + spare + more;
+    if (buffer->data != buffer->first)
+        buffer->data = IS_SECOND ? extend_text(buffer->L, room) : allocate(NULL, buffer->data, buffer->room, room);
+    else if (IS_SECOND) buffer->data = memcpy(start_text(buffer->L, room), buffer->first, buffer->size);
+    else buffer->data = memcpy(allocate(NULL, NULL, 0, room), buffer->first, buffer->size);
     buffer->room = room;
 }
 
@@ -42,8 +49,14 @@ static void buffer_add_top(Buffer *buffer) {
 }
 
 static void buffer_push(Buffer *buffer) {
-    if (buffer->data != buffer->first) allocate(NULL, buffer->data, buffer->room, buffer->size);
-    lua_pushlstring(buffer->L, buffer->data, buffer->size);
+    lua_State *L = buffer->L;
+    if (IS_SECOND && buffer->data != buffer->first) {
+        setsvalue2s(L, L->top, finish_text(L, buffer->size));
+        L->top++;
+    } else {
+        if (buffer->data != buffer->first) allocate(NULL, buffer->data, buffer->room, buffer->size);
+        lua_pushlstring(L, buffer->data, buffer->size);
+    }
 }
 
 #undef luaL_addchar

@@ -213,10 +213,12 @@ static int json_decode(lua_State *L) {
     luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
     const char *text = luaL_checkstring(L, 1);
     Decoder in = {L, text, text};
+    Draft *outer = heap.draft;
     buffer_start(L, &in.string);
     decode_value(&in);
     skip_space(&in);
     if (*in.at) unexpected(&in, "the end");
+    drop_drafts(outer);
     return 1;
 }
 

@@ -6,7 +6,6 @@
 #define INT_MAX 2147483647
 #define LONG_MIN (-__LONG_MAX__ - 1)
 #define HUGE_VAL __builtin_inf()
-#define INLINE __attribute__((always_inline)) static inline
 
 // Only functions that are left out use these.
 typedef struct FILE FILE;

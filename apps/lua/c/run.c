@@ -7,21 +7,29 @@ static const char *match(MatchState *state, const char *text, const char *patter
     return end;
 }
 
+// An error skips the ends of library functions, which would have restored the depth and freed their drafts.
+#define protected(call) ({ \
+    Draft *draft = heap.draft; \
+    int depth = run.depth, results = call; \
+    run.depth = depth; \
+    drop_drafts(draft); \
+    results; \
+})
+
 // As in Redis, the error of a command is caught as a string.
 static int base_pcall(lua_State *L) {
-    int depth = run.depth, count = luaB_pcall(L);
-    run.depth = depth; // The error may have come from within a pattern or JSON.
+    int count = protected(luaB_pcall(L));
     if (!lua_toboolean(L, 1) && push_field(L, "err", LUA_TSTRING)) lua_replace(L, -2);
     return count;
 }
 
 static int base_xpcall(lua_State *L) {
-    int depth = run.depth, count = luaB_xpcall(L);
-    run.depth = depth;
-    return count;
+    int count = protected(luaB_xpcall(L));
+    return count; // A step, unless the call has thrown an error.
 }
 
-static int base_collectgarbage(lua_State *L) {
+// The first edition has no collector.
+static int count_garbage(lua_State *L) {
     return push_number(L, strcmp(luaL_optstring(L, 1, ""), "count") ? 0 : run.job.used / 1024.0);
 }
 
@@ -31,7 +39,7 @@ static int missing_global(lua_State *L) {
 
 static void open_base(lua_State *L) {
     static const luaL_Reg functions[] = {
-        {"assert", luaB_assert}, {"collectgarbage", base_collectgarbage}, {"error", luaB_error},
+        {"assert", luaB_assert}, {"collectgarbage", count_garbage}, {"error", luaB_error},
         {"getmetatable", luaB_getmetatable}, {"loadstring", luaB_loadstring}, {"next", luaB_next},
         {"pcall", base_pcall}, {"rawequal", luaB_rawequal}, {"rawget", luaB_rawget}, {"rawset", luaB_rawset},
         {"select", luaB_select}, {"setmetatable", luaB_setmetatable}, {"tonumber", luaB_tonumber},
@@ -61,6 +69,11 @@ static Status prepare(void) {
     open_bit(L);
     open_json(L);
     open_redis(L);
+    if (IS_SECOND) {
+        lua_register(L, "collectgarbage", base_collectgarbage);
+        open_msgpack(L);
+        open_struct(L);
+    }
     lua_settop(L, 0);
     return DONE;
 }
@@ -129,11 +142,14 @@ __attribute__((noinline)) static void attempt(Status (*task)(void)) {
 
 static Status enter(Job *job, Status (*task)(void)) {
     struct Run outer = run; // A command may use another engine.
+    struct Heap outer_heap = heap;
     run = (struct Run){*job};
+    open_heap(IS_SECOND && task != prepare);
     attempt(task);
     *job = run.job;
     Status status = job->steps < 0 ? NO_STEPS : run.status;
     run = outer;
+    heap = outer_heap;
     return status;
 }
 

@@ -9,6 +9,8 @@
 
 #include "bridge.h"
 #include "meter.h"
+#include "heap.h"
+#include "keywords.h"
 #include "libc.h"
 
 #define luaall_c
@@ -47,14 +49,16 @@
 enum { CALL_DEPTH_MAX = 32, SYNTAX_DEPTH_MAX = 80, LIBRARY_DEPTH_MAX = 100, REPLY_DEPTH_MAX = 32 };
 
 #include "lua.h"
+#include "lauxlib.h"
+#include "lobject.h"
+#include "inline.h"
 #include "ldebug.h"
 #include "lgc.h"
+#include "lstring.h"
 
 #undef IntPoint
 #define IntPoint(object) offset_of(object)
-// A run is too short to need the collector.
-#undef luaC_checkGC
-#define luaC_checkGC(L) {}
+#include "collector.h"
 #define check_writable(L, table) \
     if (offset_of(table) < run.read_only) luaG_runerror(L, "Attempt to modify a readonly table")
 
@@ -80,7 +84,8 @@ enum { CALL_DEPTH_MAX = 32, SYNTAX_DEPTH_MAX = 80, LIBRARY_DEPTH_MAX = 100, REPL
 #include "ltm.c"
 #include "lundump.c"
 #include "lzio.c"
-#define luaZ_openspace(L, buffer, size) scratch(size)
+#include "collector.c"
+#define luaZ_openspace(L, buffer, size) (IS_SECOND ? start_text(L, size) : scratch(size))
 #include "lvm.c"
 
 #include "lauxlib.c"
@@ -92,5 +97,8 @@ enum { CALL_DEPTH_MAX = 32, SYNTAX_DEPTH_MAX = 80, LIBRARY_DEPTH_MAX = 100, REPL
 
 #include "numbers.c"
 #include "json.c"
+#include "binary.c"
+#include "msgpack.c"
+#include "struct.c"
 #include "redis.c"
 #include "run.c"

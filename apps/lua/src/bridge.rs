@@ -7,8 +7,8 @@ use core::{mem, ptr, slice};
 use bytes::Bytes;
 use sessions::Reply;
 
-use crate::exchange::{self, Exchange};
-use crate::{DIGEST_BYTES, MEMORY_MAX_BYTES, STEPS_MAX, numbers};
+use crate::exchange::Exchange;
+use crate::{DIGEST_BYTES, Edition, numbers};
 
 /// The result of a call from C that has failed. All other results are numbers of steps.
 const FAILED: i64 = -1;
@@ -69,6 +69,7 @@ impl Item {
 /// The arguments of a task, and the counters that C updates while it runs.
 #[repr(C)]
 struct Job {
+    edition: Edition,
     arena: *mut u64,
     /// The size of the arena, in bytes.
     size: usize,
@@ -116,6 +117,7 @@ pub(crate) enum Task {
 
 /// All memory of Lua.
 pub(crate) struct Arena {
+    edition: Edition,
     /// Never moves, because it contains pointers to itself.
     memory: Vec<u64>,
     /// The used part of the memory when the libraries had been opened. Every run starts from it.
@@ -123,10 +125,10 @@ pub(crate) struct Arena {
 }
 
 impl Arena {
-    pub fn new() -> Arena {
-        let mut arena =
-            Arena { memory: alloc::vec![0; MEMORY_MAX_BYTES / WORD_BYTES], prepared: Vec::new() };
-        let mut job = arena.job(b"", STEPS_MAX);
+    pub fn new(edition: Edition) -> Arena {
+        let memory = alloc::vec![0; edition.memory().bytes / WORD_BYTES];
+        let mut arena = Arena { edition, memory, prepared: Vec::new() };
+        let mut job = arena.job(b"", edition.steps_max());
         // SAFETY: the job describes an empty arena, and this task uses no exchange.
         let status = unsafe { script_prepare(&mut job) };
         assert!(matches!(status, Status::Done), "the libraries fit the limits");
@@ -138,8 +140,9 @@ impl Arena {
     fn job(&mut self, source: &[u8], steps: u32) -> Job {
         self.memory[..self.prepared.len()].copy_from_slice(&self.prepared);
         Job {
+            edition: self.edition,
             arena: self.memory.as_mut_ptr(),
-            size: MEMORY_MAX_BYTES,
+            size: self.memory.len() * WORD_BYTES,
             used: self.prepared.len() * WORD_BYTES,
             steps: steps.into(),
             random: 0,
@@ -157,7 +160,7 @@ impl Arena {
         steps: &mut u32,
         exchange: &mut Exchange<'_>,
     ) -> Status {
-        let budget = STEPS_MAX.min(*steps);
+        let budget = self.edition.steps_max().min(*steps);
         let mut job = Job { exchange: ptr::from_mut(exchange).cast(), ..self.job(source, budget) };
         // SAFETY: the arena has the prepared state at its original address. The source and the exchange are
         // borrowed until the call returns, and the next job overwrites all that refers to them.
@@ -236,7 +239,7 @@ unsafe extern "C" fn script_reply(exchange: &mut Exchange<'_>, item: Item) -> bo
         Kind::Integer => Reply::Integer(item.number),
         Kind::Bulk => Reply::Bulk(Bytes::copy_from_slice(text)),
         Kind::Double => Reply::Double(Bytes::copy_from_slice(text)),
-        Kind::Status => exchange::status(text),
+        Kind::Status => exchange.status(text),
         Kind::Error => crate::error(&[text]),
         Kind::Map => Reply::Map(exchange.close_list()),
         Kind::Set => Reply::Set(exchange.close_list()),

@@ -5,13 +5,16 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use sessions::Reply;
 
-use crate::{Exceeded, Host, MESSAGE_MAX_BYTES};
+use crate::{Edition, Exceeded, Host};
 
 /// What each part of a message counts beyond its data. A `size_of` might differ between builds.
 const PART_BYTES: usize = 64;
+/// Room for so many words is kept between commands. The room of a longer one would count toward no limit.
+const WORDS_KEPT: usize = 64;
 
 /// The state of one run that Rust holds, and that the calls from C work on.
 pub(crate) struct Exchange<'a> {
+    edition: Edition,
     /// `KEYS` and `ARGV`.
     pub inputs: [&'a [Bytes]; 2],
     /// Executes the commands; `None` if the script is only compiled.
@@ -20,6 +23,8 @@ pub(crate) struct Exchange<'a> {
     words: Vec<Bytes>,
     /// The size of the command or reply that the script is sending.
     size_bytes: usize,
+    /// See [`Host::room_bytes`].
+    room_bytes: usize,
     /// The open lists of the reply that is passing. The lists that Lua receives are reversed.
     lists: Vec<Vec<Reply>>,
     /// The part that Lua is receiving, and in the end the reply of the script.
@@ -29,17 +34,37 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    pub fn new(inputs: [&'a [Bytes]; 2], host: Option<&'a mut dyn Host>) -> Exchange<'a> {
-        let words = Vec::new();
-        let lists = Vec::new();
-        let refusal = Exceeded::MESSAGE;
-        Exchange { inputs, host, words, size_bytes: 0, lists, reply: Reply::Nil, refusal }
+    pub fn new(
+        edition: Edition,
+        inputs: [&'a [Bytes]; 2],
+        host: Option<&'a mut dyn Host>,
+    ) -> Exchange<'a> {
+        Exchange {
+            edition,
+            inputs,
+            room_bytes: host.as_ref().map_or(usize::MAX, |host| host.room_bytes()),
+            host,
+            words: Vec::new(),
+            size_bytes: 0,
+            lists: Vec::new(),
+            reply: Reply::Nil,
+            refusal: edition.message().exceeded,
+        }
     }
 
     /// Counts a part of the message that the script is sending. Returns `None` if the message is too large.
     pub fn admit(&mut self, data: &[u8]) -> Option<()> {
+        // Lua has a copy of the last part that it has received, which may be long.
+        self.reply = Reply::Nil;
         self.size_bytes += PART_BYTES + data.len();
-        (self.size_bytes <= MESSAGE_MAX_BYTES).then_some(())
+        if self.size_bytes > self.edition.message().bytes {
+            return None;
+        }
+        if self.size_bytes > self.room_bytes {
+            self.refusal = Exceeded::ROOM;
+            return None;
+        }
+        Some(())
     }
 
     pub fn add_word(&mut self, word: &[u8]) -> Option<()> {
@@ -50,8 +75,11 @@ impl<'a> Exchange<'a> {
 
     /// Executes the command, and returns the steps to charge for it; `None` if the host refuses it.
     pub fn call(&mut self) -> Option<u32> {
-        let result = self.host.as_mut()?.call(&self.words);
+        let host = self.host.as_mut()?;
+        let result = host.call(&self.words);
+        self.room_bytes = host.room_bytes();
         self.words.clear();
+        self.words.shrink_to(WORDS_KEPT);
         self.size_bytes = 0;
         match result {
             Ok((reply, steps)) => {
@@ -101,14 +129,15 @@ impl<'a> Exchange<'a> {
             None => self.reply = part,
         }
     }
-}
 
-/// The reply for `{ok = text}`. A [`Reply`] has only fixed status texts, so others become data.
-pub(crate) fn status(text: &[u8]) -> Reply {
-    const KNOWN: [&str; 6] = ["PONG", "none", "string", "hash", "zset", "list"];
-    match KNOWN.iter().find(|known| known.as_bytes() == text) {
-        Some(known) => Reply::Simple(known),
-        None if text == b"OK" => Reply::Ok,
-        None => Reply::Bulk(Bytes::copy_from_slice(text)),
+    /// The reply for `{ok = text}`. A [`Reply`] has only fixed status texts, so others become data.
+    pub fn status(&self, text: &[u8]) -> Reply {
+        const KNOWN: [&str; 6] = ["PONG", "none", "string", "hash", "zset", "list"];
+        match KNOWN.iter().find(|known| known.as_bytes() == text) {
+            Some(known) => Reply::Simple(known),
+            None if text == b"OK" => Reply::Ok,
+            None if text == b"set" && self.edition != Edition::First => Reply::Simple("set"),
+            None => Reply::Bulk(Bytes::copy_from_slice(text)),
+        }
     }
 }

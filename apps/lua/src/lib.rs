@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod bridge;
+mod edition;
 mod exchange;
 mod header;
 mod numbers;
@@ -15,16 +16,8 @@ use bytes::Bytes;
 use sessions::Reply;
 
 use bridge::{Arena, Status, Task};
+pub use edition::{Edition, Limit};
 use exchange::Exchange;
-
-/// The most steps that a run may take. A simple instruction of Lua takes one.
-pub const STEPS_MAX: u32 = 250_000;
-/// The memory of a run. No garbage is collected, so this limits all that the script allocates.
-pub const MEMORY_MAX_BYTES: usize = 768 * 1024;
-/// Maximum size of each command that a script calls, and of its own reply. Each part counts 64 bytes more.
-pub const MESSAGE_MAX_BYTES: usize = 256 * 1024;
-/// Maximum length of a script.
-pub const SOURCE_MAX_BYTES: usize = 16 * 1024;
 
 /// The size of a SHA-1 digest.
 const DIGEST_BYTES: usize = 20;
@@ -38,20 +31,16 @@ const RANDOM_STATE_BITS: u32 = 48;
 pub struct Exceeded(pub &'static str);
 
 impl Exceeded {
-    /// The script has used up its steps, which are at most [`STEPS_MAX`].
+    /// The script has used up its steps, which are at most [`Edition::steps_max`].
     pub const STEPS: Exceeded =
         Exceeded("ERR the script takes too many steps; nothing was changed");
-    /// The script has allocated more than [`MEMORY_MAX_BYTES`].
-    pub const MEMORY: Exceeded =
-        Exceeded("ERR the script allocates more than 768 KiB of memory; nothing was changed");
-    /// A command or the reply of the script is larger than [`MESSAGE_MAX_BYTES`].
-    pub const MESSAGE: Exceeded =
-        Exceeded("ERR a command or the reply of the script exceeds 256 KiB; nothing was changed");
     /// A reply has more than 32 levels of lists.
     pub const DEPTH: Exceeded =
         Exceeded("ERR the reply of the script has more than 32 levels; nothing was changed");
-    /// The script is longer than [`SOURCE_MAX_BYTES`].
-    pub const SOURCE: Exceeded = Exceeded("ERR the script is longer than 16 KiB");
+    /// A message is larger than [`Host::room_bytes`].
+    pub const ROOM: Exceeded = Exceeded(
+        "ERR the script's writes, messages and replies exceed 2 MiB together; nothing was changed",
+    );
 }
 
 /// Executes the commands of a script.
@@ -61,6 +50,11 @@ pub trait Host {
     /// # Errors
     /// A limit of the host, which ends the script.
     fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded>;
+
+    /// The memory that the host has left for the next command, or for the reply of the script.
+    fn room_bytes(&self) -> usize {
+        usize::MAX
+    }
 }
 
 /// The name of a script: its SHA-1.
@@ -80,9 +74,9 @@ pub fn is_read_only(source: &[u8]) -> bool {
     header::parse(source).is_ok_and(|script| script.is_read_only)
 }
 
-/// Runs scripts. From its first use on, it keeps [`MEMORY_MAX_BYTES`] and about 28 KiB more.
-#[derive(Default)]
+/// Runs scripts. From its first use on, it keeps [`Edition::memory`] and about 32 KiB more.
 pub struct Engine {
+    edition: Edition,
     arena: Option<Arena>,
 }
 
@@ -93,13 +87,23 @@ impl core::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Compiles a script, in at most [`STEPS_MAX`] steps.
+    /// An engine that has no memory yet.
+    pub const fn new(edition: Edition) -> Engine {
+        Engine { edition, arena: None }
+    }
+
+    /// The edition of all its runs.
+    pub fn edition(&self) -> Edition {
+        self.edition
+    }
+
+    /// Compiles a script, in at most so many steps.
     ///
     /// # Errors
     /// The reply for a script that is malformed or exceeds a limit.
-    pub fn check(&mut self, source: &[u8]) -> Result<(), Reply> {
-        let exchange = Exchange::new([&[], &[]], None);
-        match self.perform(Task::Compile, source, &mut { STEPS_MAX }, exchange) {
+    pub fn check(&mut self, source: &[u8], mut steps: u32) -> Result<(), Reply> {
+        let exchange = Exchange::new(self.edition, [&[], &[]], None);
+        match self.perform(Task::Compile, source, &mut steps, exchange) {
             Ok(Reply::Nil) => Ok(()),
             Ok(error) => Err(error),
             Err(Exceeded(text)) => Err(Reply::error(text)),
@@ -107,7 +111,7 @@ impl Engine {
     }
 
     /// Runs a script. `steps` is what is left of the caller's budget; the run subtracts what it takes, which
-    /// is at most [`STEPS_MAX`]. `seed` starts `math.random`. An error of the script is a reply.
+    /// is at most [`Edition::steps_max`]. `seed` starts `math.random`. An error of the script is a reply.
     ///
     /// # Errors
     /// The limit that has ended the script. The caller must undo its commands.
@@ -122,7 +126,7 @@ impl Engine {
     ) -> Result<Reply, Exceeded> {
         // Consecutive seeds must not give similar first numbers.
         let random = seed.wrapping_mul(GOLDEN_RATIO) >> (u64::BITS - RANDOM_STATE_BITS);
-        let exchange = Exchange::new([keys, arguments], Some(host));
+        let exchange = Exchange::new(self.edition, [keys, arguments], Some(host));
         self.perform(Task::Evaluate { random }, source, steps, exchange)
     }
 
@@ -133,18 +137,20 @@ impl Engine {
         steps: &mut u32,
         mut exchange: Exchange<'_>,
     ) -> Result<Reply, Exceeded> {
-        if source.len() > SOURCE_MAX_BYTES {
-            return Err(Exceeded::SOURCE);
+        let edition = self.edition;
+        if source.len() > edition.source().bytes {
+            return Err(edition.source().exceeded);
         }
         let body = match header::parse(source) {
             Ok(script) => script.body,
             Err(error) => return Ok(error),
         };
-        match self.arena.get_or_insert_with(Arena::new).perform(task, body, steps, &mut exchange) {
+        let arena = self.arena.get_or_insert_with(|| Arena::new(edition));
+        match arena.perform(task, body, steps, &mut exchange) {
             Status::Done => Ok(exchange.reply),
             Status::Failed => Ok(failure(&exchange.reply, source)),
             Status::NoSteps => Err(Exceeded::STEPS),
-            Status::NoMemory => Err(Exceeded::MEMORY),
+            Status::NoMemory => Err(edition.memory().exceeded),
             Status::TooDeep => Err(Exceeded::DEPTH),
             Status::Refused => Err(exchange.refusal),
         }

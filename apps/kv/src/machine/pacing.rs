@@ -8,7 +8,7 @@ use super::KvMachine;
 use crate::command::Write;
 
 /// The work after which the node pauses: about 3 ms under emulation.
-const PAUSE_AFTER_STEPS: usize = lua::STEPS_MAX as usize / 4;
+const PAUSE_AFTER_STEPS: usize = 62_500;
 /// The steps for visiting a key.
 const KEY_STEPS: usize = 16;
 /// So many bytes are copied in a step. A collection is parsed as well, at one byte per step.

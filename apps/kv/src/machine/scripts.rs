@@ -7,22 +7,24 @@ use core::mem;
 use acl::{Denied, Grant};
 use base::limits;
 use bytes::Bytes;
-use keyspace::ENTRY_CELLS_MAX;
-use lua::{Exceeded, Host};
+use lua::{Edition, Engine, Exceeded, Host};
 
 use super::script_cache::CACHE_MAX_BYTES;
 use super::transaction::REPLY_TOO_LONG;
-use super::{KvMachine, OUT_OF_MEMORY};
+use super::{APPLICATIONS_VERSION, KvMachine, OUT_OF_MEMORY};
 use crate::collections::{ELEMENTS_MAX, order};
 use crate::command::{Call, Command, Local, Read, Transaction, Write, find};
 use crate::resp::Reply;
 
-const _: () = assert!(crate::command::SCRIPT_MAX_BYTES == lua::SOURCE_MAX_BYTES);
+const _: () = assert!(crate::command::SCRIPT_MAX_BYTES <= Edition::Second.source().bytes);
 
-/// The heap that scripts need: for the engine, the command that it calls, and the cache with a copy in a
-/// snapshot and one in a restore.
-const HEAP_BYTES: usize =
-    lua::MEMORY_MAX_BYTES + lua::MESSAGE_MAX_BYTES + 3 * CACHE_MAX_BYTES + 128 * 1024;
+/// The heap that scripts need: for the engine, and for the cache with a copy in a snapshot or in a restore.
+/// Their commands and replies take what those of any transaction may take: see [`Run::room_bytes`].
+const HEAP_BYTES: usize = Edition::Second.memory().bytes + 2 * CACHE_MAX_BYTES + 64 * 1024;
+const _: () = assert!(
+    HEAP_BYTES + limits::KV_CLIENT_MEMORY_KEPT_BYTES <= crate::service::ClientMemory::MIN.buffers,
+    "scripts fit the smallest node"
+);
 
 // What commands cost. These numbers decide which entries take effect, so a change needs a cluster version.
 /// The steps for each word of a command, which may be a key to look up.
@@ -45,16 +47,19 @@ const SCANNED_BYTE_STEPS: usize = 4;
 const LISTED_STEPS: usize = 24;
 /// The steps for each `KEYS`, which may compare so many bytes with its pattern.
 const PATTERN_STEPS: usize = 100_000;
-
-/// The seed of a script has the index of its entry above so many bits, which are for the steps that are left.
-const SEED_STEP_BITS: u32 = 20;
+/// `SCRIPT LOAD` may take so many steps for each started [`LOAD_PART_BYTES`] of its script.
+const LOAD_PART_STEPS: usize = 250_000;
+const LOAD_PART_BYTES: usize = 16 * 1024;
 
 const NO_SCRIPT: Reply = Reply::error("NOSCRIPT No matching script. Please use EVAL.");
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
 const ARITY: Reply = Reply::error("ERR Wrong number of args calling Redis command from script");
 const NOT_ALLOWED: Reply = Reply::error("ERR This Redis command is not allowed from script");
 const READ_ONLY: Reply = Reply::error("ERR Write commands are not allowed from read-only scripts.");
-const TOO_LARGE: Exceeded =
+const TOO_LARGE: Exceeded = Exceeded(
+    "ERR the script writes more than 5 MiB, or more than the store has room for; nothing was changed",
+);
+const OVER_ONE_MIB: Exceeded =
     Exceeded("ERR the script writes more than about 1 MiB; nothing was changed");
 const FULL: Exceeded = Exceeded("OOM");
 const IRREVERSIBLE: Exceeded = Exceeded(
@@ -68,10 +73,24 @@ impl KvMachine {
         if self.engine.is_none() && self.scripts.all().is_empty() { 0 } else { HEAP_BYTES }
     }
 
+    fn edition(&self) -> Edition {
+        if self.settings.version >= APPLICATIONS_VERSION { Edition::Second } else { Edition::First }
+    }
+
+    /// The engine of the current edition. The caller puts it back.
+    fn take_engine(&mut self) -> Engine {
+        let edition = self.edition();
+        let engine = self.engine.take().filter(|engine| engine.edition() == edition);
+        engine.unwrap_or(Engine::new(edition))
+    }
+
     #[inline(never)]
     pub(super) fn load_script(&mut self, source: &[u8]) -> Reply {
-        self.work += source.len() * (lua::STEPS_MAX as usize / lua::SOURCE_MAX_BYTES);
-        if let Err(error) = self.engine.get_or_insert_default().check(source) {
+        self.work += source.len() * (LOAD_PART_STEPS / LOAD_PART_BYTES);
+        let mut engine = self.take_engine();
+        let result = engine.check(source, load_steps(source) as u32);
+        self.engine = Some(engine);
+        if let Err(error) = result {
             return error;
         }
         let digest = lua::digest(source);
@@ -90,10 +109,18 @@ impl KvMachine {
     ) -> Reply {
         let events = self.events.clone();
         self.keyspace.begin_undo();
-        let mut run = Run { machine: self, grant, steps: lua::STEPS_MAX, is_read_only: false };
+        let edition = self.edition();
+        let mut run = Run {
+            machine: self,
+            grant,
+            edition,
+            steps: edition.steps_max(),
+            room_bytes: limits::KV_REPLY_MAX_BYTES,
+            is_read_only: false,
+        };
         let result = execute(&mut run);
         let left = if result.is_ok() { run.steps } else { 0 };
-        self.script_steps = (lua::STEPS_MAX - left) as usize;
+        self.script_steps = (edition.steps_max() - left) as usize;
         self.work += self.script_steps;
         match result {
             Ok(reply) => {
@@ -133,14 +160,17 @@ impl KvMachine {
                 (length(&lcs.keys[0]) + 1) * (length(&lcs.keys[1]) + 1)
             }
             Command::Read(Read::Keys(_)) => self.len() * LISTED_STEPS + PATTERN_STEPS,
+            Command::Write(Write::LoadScript(source)) if self.edition() != Edition::First => {
+                load_steps(source)
+            }
             _ => 0,
         }
     }
 
     /// `KEYS` in byte order. The order of the table differs between nodes.
-    fn sorted_keys(&mut self, pattern: &[u8]) -> Reply {
+    fn sorted_keys(&mut self, pattern: &[u8], mut bytes_max: usize) -> Reply {
         let answer = self.keys(pattern, (self.len() * LISTED_STEPS + PATTERN_STEPS) as u64);
-        let mut reply = self.resolve_within(answer, &mut { lua::MEMORY_MAX_BYTES });
+        let mut reply = self.resolve_within(answer, &mut bytes_max);
         if let Reply::Array(keys) = &mut reply {
             let key = |at: usize| if let Reply::Bulk(key) = &keys[at] { &key[..] } else { &[] };
             let places = order(keys.len(), &|one, other| key(one).cmp(key(other)));
@@ -154,8 +184,12 @@ impl KvMachine {
 pub(super) struct Run<'a> {
     machine: &'a mut KvMachine,
     grant: Grant,
+    edition: Edition,
     /// The steps that are left. While a script runs, its own steps are not subtracted yet.
     steps: u32,
+    /// The heap that is left for the replies of a transaction. From the second edition on, the command that a
+    /// script calls and its reply must fit too, and so must the words that stay as events and messages.
+    room_bytes: usize,
     is_read_only: bool,
 }
 
@@ -167,10 +201,11 @@ impl Run<'_> {
         let Some(source) = source.cloned() else { return Ok(NO_SCRIPT) };
         let (keys, arguments) = call.inputs().unwrap_or_default();
         self.is_read_only = call.name().ends_with("_ro") || lua::is_read_only(&source);
-        // The scripts of a transaction get different random numbers.
-        let seed = self.machine.applied.0 << SEED_STEP_BITS ^ u64::from(self.steps);
+        // The scripts of a transaction get different random numbers: the low bits are the steps that are left.
+        let step_bits = if self.edition == Edition::First { 20 } else { 24 };
+        let seed = self.machine.applied.0 << step_bits ^ u64::from(self.steps);
         let mut steps = self.steps;
-        let mut engine = self.machine.engine.take().unwrap_or_default();
+        let mut engine = self.machine.take_engine();
         let result = engine.run(&source, keys, arguments, seed, &mut steps, self);
         self.machine.engine = Some(engine);
         self.steps = steps;
@@ -186,7 +221,6 @@ impl Run<'_> {
     /// Executes a transaction. What its other commands need depends on its scripts, so they count too.
     pub(super) fn execute_all(&mut self, transaction: &Transaction) -> Result<Reply, Exceeded> {
         let mut replies = Vec::new();
-        let mut left = limits::KV_REPLY_MAX_BYTES;
         for words in transaction.words() {
             self.charge_words(&words)?;
             let answer = match Command::parse(&words) {
@@ -200,7 +234,7 @@ impl Run<'_> {
                 }
                 Err(error) => error.reply().into(),
             };
-            replies.push(self.machine.resolve_within(answer, &mut left));
+            replies.push(self.machine.resolve_within(answer, &mut self.room_bytes));
         }
         Ok(Reply::Array(replies))
     }
@@ -226,7 +260,10 @@ impl Run<'_> {
                 cells += machine.keyspace.item_cells(key.len(), bytes);
             });
         }
-        if cells > ENTRY_CELLS_MAX { Err(TOO_LARGE) } else { self.charge(steps) }
+        if cells > machine.keyspace.entry_cells_max() {
+            return Err(if self.edition == Edition::First { OVER_ONE_MIB } else { TOO_LARGE });
+        }
+        self.charge(steps)
     }
 
     /// The command of a script, if it may call it.
@@ -245,21 +282,38 @@ impl Run<'_> {
             let is_message = matches!(command, Command::Local(_));
             return Err(denial(if is_message { Denied::Channel } else { Denied::Key }));
         }
-        let has_effect = matches!(command, Command::Write(_) | Command::Local(Local::Publish(_)));
-        if has_effect && self.is_read_only { Err(READ_ONLY) } else { Ok(command) }
+        if has_effect(&command) && self.is_read_only { Err(READ_ONLY) } else { Ok(command) }
     }
 
-    fn execute(&mut self, command: Command) -> Result<Reply, Exceeded> {
+    /// Sets memory aside for the words of a command. Returns the longest reply that fits beside them.
+    fn make_room(&mut self, command: &Command, words: &[Bytes]) -> Result<usize, Exceeded> {
+        let memory_bytes = self.edition.memory().bytes;
+        if self.edition == Edition::First {
+            return Ok(memory_bytes);
+        }
+        let bytes: usize = words.iter().map(|word| limits::KV_WORD_BYTES + word.len()).sum();
+        let left = self.room_bytes.checked_sub(bytes).ok_or(Exceeded::ROOM)?;
+        if has_effect(command) {
+            self.room_bytes = left;
+        }
+        Ok(left.min(memory_bytes))
+    }
+
+    fn execute(&mut self, command: Command, words: &[Bytes]) -> Result<Reply, Exceeded> {
         self.admit(&command)?;
+        let bytes_max = self.make_room(&command, words)?;
         let reply = if let Command::Read(Read::Keys(pattern)) = &command {
-            self.machine.sorted_keys(pattern)
+            self.machine.sorted_keys(pattern, bytes_max)
         } else {
             let answer = self.machine.execute_part(self.grant, command, None);
-            self.machine.resolve_within(answer, &mut { lua::MEMORY_MAX_BYTES })
+            self.machine.resolve_within(answer, &mut { bytes_max })
         };
+        let memory = self.edition.memory();
         match reply {
             reply if reply == OUT_OF_MEMORY => Err(FULL),
-            reply if reply == REPLY_TOO_LONG => Err(Exceeded::MEMORY),
+            reply if reply == REPLY_TOO_LONG => {
+                Err(if bytes_max < memory.bytes { Exceeded::ROOM } else { memory.exceeded })
+            }
             reply => self.charge(data_bytes(&reply) / COPIED_BYTES_PER_STEP).map(|()| reply),
         }
     }
@@ -269,9 +323,22 @@ impl Host for Run<'_> {
     fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
         let before = self.steps;
         self.charge_words(words)?;
-        let reply = self.parse(words).map_or_else(Ok, |command| self.execute(command))?;
+        let reply = self.parse(words).map_or_else(Ok, |command| self.execute(command, words))?;
         Ok((reply, before - self.steps))
     }
+
+    fn room_bytes(&self) -> usize {
+        if self.edition == Edition::First { usize::MAX } else { self.room_bytes }
+    }
+}
+
+/// The most steps that `SCRIPT LOAD` may take.
+fn load_steps(source: &[u8]) -> usize {
+    source.len().div_ceil(LOAD_PART_BYTES).max(1) * LOAD_PART_STEPS
+}
+
+fn has_effect(command: &Command) -> bool {
+    matches!(command, Command::Write(_) | Command::Local(Local::Publish(_)))
 }
 
 /// Whether a command has the same result on all nodes, and can be undone.

@@ -118,12 +118,12 @@ fn the_cache_is_bounded_and_keeps_loaded_scripts_longest() {
     let server = &mut Server::with_types(1);
     let before = server.service.client_bytes_max();
     server.ask(1, "SCRIPT LOAD --loaded\nFLUSHALL");
-    assert_eq!(before - server.service.client_bytes_max(), 1536 * 1024);
+    assert_eq!(before - server.service.client_bytes_max(), 1856 * 1024);
     (0..255).for_each(|n| _ = server.ask(1, &eval(&format!("--{n}"))));
     assert!(is_cached(server, "--0"));
     server.ask(1, &eval("--255"));
     assert_eq!(["--0", "--1", "--loaded"].map(|it| is_cached(server, it)), [false, true, true]);
-    let long = |n| format!("{}{n}", "-".repeat(lua::SOURCE_MAX_BYTES - 1));
+    let long = |n| format!("{}{n}", "-".repeat(lua::Edition::First.source().bytes - 1));
     (0..9).for_each(|n| _ = server.ask(1, &format!("SCRIPT LOAD {}", long(n))));
     server.ask(1, &eval(&long(9)));
     assert_eq!([0, 1, 8, 9].map(|n| is_cached(server, &long(n))), [false, true, true, false]);
@@ -155,4 +155,87 @@ fn a_script_can_bisect_a_long_moving_window() {
     server.ask(1, &format!("LPUSH k{}", " 1798000000.1234567".repeat(3_000)));
     let line = eval("for i=1,14 do tonumber(redis.call('lindex','k',-i)) end return 1");
     assert_eq!(server.ask(1, &line), ":1");
+}
+
+/// A server of a cluster that has the second edition of scripts.
+fn with_applications(clients: u64) -> Server {
+    let mut server = Server::new(clients);
+    server.agree_on(kv::machine::APPLICATIONS_VERSION);
+    server
+}
+
+#[test]
+fn the_limits_and_the_libraries_change_with_the_version() {
+    let mut server = Server::with_types(1);
+    let scripts = [
+        ("for i=1,500000 do end return 1", "too many steps"),
+        ("for i=1,100 do local s=('x'):rep(100):rep(100+i) end return 1", "768 KiB"),
+        ("redis.call('set','k',('x'):rep(1000):rep(300)) return 1", "the script"),
+        ("return cmsgpack.unpack(struct.pack('B',1))", "nonexistent global"),
+    ];
+    server.agree_on(kv::machine::APPLICATIONS_VERSION - 1);
+    for (script, error) in scripts {
+        let reply = server.ask(1, &eval(script));
+        assert!(reply.starts_with("-ERR") && reply.contains(error), "{script}: {reply}");
+    }
+    server.agree_on(kv::machine::APPLICATIONS_VERSION);
+    for (script, _) in scripts {
+        assert_eq!(server.ask(1, &eval(script)), ":1", "{script}");
+    }
+}
+
+#[test]
+fn a_script_can_write_and_read_the_longest_value() {
+    let mut server = with_applications(1);
+    let write = eval("return redis.call('set','k',('x'):rep(1024):rep(1024))");
+    assert_eq!(server.ask(1, &write), "+OK");
+    let reply = server.ask(1, &eval("return redis.call('get','k')"));
+    assert_eq!(reply, format!("$1048576 {}", "x".repeat(1 << 20)));
+}
+
+#[test]
+fn messages_and_replies_share_the_memory_of_a_transaction() {
+    let mut server = with_applications(2);
+    server.ask(1, "SETRANGE long 999999 x");
+    server.ask(2, "SUBSCRIBE news");
+    let publish = |count: usize| {
+        let message = "local s=('x'):rep(1000):rep(100)";
+        eval(&format!("{message} for i=1,{count} do redis.call('publish','news',s) end return 1"))
+    };
+    let read = eval("return #redis.call('get','long')");
+    for lines in [
+        publish(21),
+        publish(2_000),
+        format!("MULTI\n{}\n{read}\nEXEC", publish(11)),
+        format!("MULTI\nGET long\nGET long\n{read}\nEXEC"),
+    ] {
+        assert!(server.ask(1, &lines).ends_with("2 MiB together; nothing was changed"), "{lines}");
+        assert_eq!(server.ask(2, ""), "");
+    }
+    assert_eq!(server.ask(1, &publish(20)), ":1");
+    assert_eq!(server.ask(2, "").matches("message").count(), 20);
+}
+
+#[test]
+fn loading_counts_toward_the_steps_of_a_transaction_with_scripts() {
+    let mut server = with_applications(1);
+    let mut exec = |loads: usize| {
+        server.ask(
+            1,
+            &format!("MULTI\n{}{}\nEXEC", "SCRIPT LOAD --\n".repeat(loads), eval("return 1")),
+        )
+    };
+    assert!(exec(7).ends_with(":1"));
+    assert!(exec(8).contains("too many steps"));
+}
+
+#[test]
+fn a_script_may_write_several_long_values() {
+    let mut server = with_applications(1);
+    server.ask(1, "SETRANGE long 999999 x");
+    let copy = |count: usize| eval(&format!("for i=1,{count} do redis.call('copy','long',i) end"));
+    for count in [6, 99] {
+        assert!(server.ask(1, &copy(count)).contains("writes more than 5 MiB"));
+    }
+    assert_eq!(server.ask(1, &format!("DBSIZE\n{}\nDBSIZE", copy(4))), ":1 $-1 :5");
 }

@@ -7,8 +7,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use lua::{Engine, Exceeded, Host, STEPS_MAX};
+use lua::{Edition, Engine, Exceeded, Host};
 use sessions::Reply;
+
+use crate::{SCRIPTS, SECOND_SCRIPTS};
 
 struct Process(Child);
 
@@ -59,7 +61,7 @@ impl Host for Redis {
     }
 }
 
-fn compare(scripts: impl IntoIterator<Item = String>) {
+pub fn compare(edition: Edition, scripts: impl IntoIterator<Item = String>) {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("socket");
     // Under this name, the program from `redis-tools` is the server.
@@ -72,7 +74,7 @@ fn compare(scripts: impl IntoIterator<Item = String>) {
         UnixStream::connect(&socket).ok()
     });
     let mut redis = Redis(BufReader::new(stream.expect("Redis listens")));
-    let mut engine = Engine::default();
+    let mut engine = Engine::new(edition);
     let mut differences = Vec::<String>::new();
     let (keys, arguments) = (["a", "b"].map(Bytes::from), ["10", "x"].map(Bytes::from));
     for script in scripts {
@@ -80,7 +82,7 @@ fn compare(scripts: impl IntoIterator<Item = String>) {
         let theirs = redis.execute(&["EVAL", &script, "2", "a", "b", "10", "x"]);
         redis.execute(&["FLUSHALL"]);
         let ours =
-            engine.run(script.as_bytes(), &keys, &arguments, 0, &mut { STEPS_MAX }, &mut redis);
+            engine.run(script.as_bytes(), &keys, &arguments, 0, &mut { u32::MAX }, &mut redis);
         if ours.as_ref() != Ok(&theirs) {
             differences.push(format!("{script}\n  {ours:?}\n     {theirs:?}"));
         }
@@ -90,14 +92,15 @@ fn compare(scripts: impl IntoIterator<Item = String>) {
 
 #[test]
 fn scripts_have_the_same_replies() {
-    compare(crate::SCRIPTS.lines().map(String::from));
+    compare(Edition::First, SCRIPTS.lines().map(String::from));
+    compare(Edition::Second, SCRIPTS.lines().chain(SECOND_SCRIPTS.lines()).map(String::from));
 }
 
 #[test]
 fn first_lines_have_the_same_effect() {
     let lines =
         ["lua", "lua flags=", "lua flags=no-writes,allow-oom", "js", "lua a=b", "lua flags=x"];
-    compare(lines.map(|line| format!("#!{line}\n\nerror('here')")));
+    compare(Edition::Second, lines.map(|line| format!("#!{line}\n\nerror('here')")));
     assert!(lua::is_read_only(b"#!lua flags=allow-stale,no-writes\n"));
     assert!(!lua::is_read_only(b"#!lua\n-- flags=no-writes"));
 }
@@ -118,5 +121,5 @@ fn numbers_have_the_same_text() {
             }));
         }
     }
-    compare(scripts);
+    compare(Edition::Second, scripts);
 }

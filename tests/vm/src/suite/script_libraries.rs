@@ -1,5 +1,23 @@
-//! The scripts of real libraries.
+//! The scripts of real libraries, and scripts that never end.
 
-use runner::Test;
+use runner::{Resource, Test, full};
 
-pub const TESTS: &[Test] = &[];
+use super::etcd::application;
+
+const PROGRAMS: Resource = Resource {
+    build: &[],
+    files: &[
+        "tests/vm/clients/run",
+        "tests/vm/clients/store/stores.py",
+        "tests/vm/clients/apps/scripts",
+        "apps/lua/tests/scripts",
+    ],
+};
+
+#[rustfmt::skip]
+pub const TESTS: &[Test] = &[
+    full("scripts", 180, |world| application(world, "scripts/libraries", &[])).uses(&[PROGRAMS]),
+    full("scripts-smallest", 180, |world| application(world, "scripts/libraries", &["--memory", "32"]))
+        .uses(&[PROGRAMS]),
+    full("script-heartbeats", 300, |world| application(world, "scripts/heartbeats", &[])).alone().uses(&[PROGRAMS]),
+];
