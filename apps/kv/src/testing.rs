@@ -78,7 +78,7 @@ impl Fixture {
     /// Handles a message from the service or the coordinator of another node.
     pub fn handle_forward(&mut self, from: NodeId, message: &Bytes, now: Instant) {
         let Fixture { service, coordinator } = self;
-        if !service.handle_published(message, now) {
+        if !service.handle_published(from, message, now) {
             let sessions = service.machine().sessions();
             coordinator.handle_forward(from, message, sessions, |it| service.accepts(it), now);
         }

@@ -145,6 +145,12 @@ impl Clients {
         &mut self.gate
     }
 
+    /// Makes the IDs of clients differ from those of other nodes, and of this node's last 4,095 starts: an
+    /// application may take `CLIENT ID` for a unique name. They fit the numbers of JavaScript.
+    pub(crate) fn set_epoch(&mut self, epoch: u64) {
+        self.last_id.0 += u64::from(self.gate.own.get()) << 44 | (epoch % 4_096) << 32;
+    }
+
     /// An unused ID for a client of the store.
     pub(crate) fn next_id(&mut self) -> ClientId {
         self.last_id.0 += 1;

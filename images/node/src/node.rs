@@ -317,6 +317,11 @@ impl Node {
     }
 
     #[cfg(test)]
+    pub(crate) fn serving(&mut self) -> &mut crate::state::Serving {
+        self.state.serving_mut().expect("the disk has been read")
+    }
+
+    #[cfg(test)]
     pub(crate) fn tls_counts(&self) -> crate::statistics::TlsCounts {
         self.client_counts().tls
     }

@@ -116,7 +116,7 @@ impl State {
     /// Handles a message from the store or the coordinator of another node.
     pub(crate) fn handle_message(&mut self, from: NodeId, message: &Bytes, now: Instant) {
         let Some(Serving { kv, coordinator }) = &mut self.serving else { return };
-        if !kv.handle_published(message, now) {
+        if !kv.handle_published(from, message, now) {
             let sessions = kv.machine().sessions();
             coordinator.handle_forward(from, message, sessions, |write| kv.accepts(write), now);
         }

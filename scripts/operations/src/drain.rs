@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use api::folder::Relative;
 use api::transport::Reply;
-use api::{Answer, Cluster, Nodes, client, document};
+use api::{Answer, Cluster, Nodes, client, document, status};
 use base::notation::Unit;
 use hostkit::arguments::amount;
 use hostkit::progress::Progress;
@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::containers::{rows, sentence, show_dry_run};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 const WAIT_DEFAULT_S: u32 = 60;
 /// Without `--wait`, jobs get this time first. Some never end.
@@ -140,6 +141,28 @@ impl<'a> Drained<'a> {
     }
 }
 
+/// The clients of Redis Sentinel use the leader, and leave it when another node takes over.
+fn give_up_leadership(cluster: &dyn Cluster, node: u16) -> anyhow::Result<()> {
+    let leads = || status::of_one(cluster, node).raft.is_some_and(|raft| raft["role"] == "leader");
+    if !leads() {
+        return Ok(());
+    }
+    let is_fit =
+        |other: &u16| *other != node && status::of_one(cluster, *other).health.name == "healthy";
+    let Some(successor) = cluster.nodes().find(is_fit) else { return Ok(()) };
+    cluster.run(node, &format!("raft transfer {successor}"))?;
+    let mut progress = Progress::new();
+    while leads() && progress.elapsed() < TRANSFER_TIMEOUT {
+        progress.pause(&format!("node {node} hands over leadership to node {successor}"))?;
+    }
+    if leads() {
+        eprintln!(
+            "warning: node {successor} has not taken over, so clients of Sentinel stay with node {node}"
+        );
+    }
+    Ok(())
+}
+
 /// Drains a node, or ends that.
 ///
 /// # Errors
@@ -151,7 +174,12 @@ pub fn run(cluster: &dyn Cluster, command: &Drain) -> anyhow::Result<()> {
         writeln!(stdout(), "{}", if command.is_json { report.to_string() } else { text })
     };
     let method = if command.undo { "DELETE" } else { "PUT" };
-    let answer = match drained.ask(method, &format!("?dry_run={}", command.is_dry_run))? {
+    let answer = drained.ask(method, &format!("?dry_run={}", command.is_dry_run))?;
+    let is_accepted = matches!(answer, Answer::Document(_) | Answer::NotFound(_));
+    if is_accepted && !command.undo && !command.is_dry_run {
+        give_up_leadership(cluster, node)?;
+    }
+    let answer = match answer {
         Answer::NotFound(text) if text.contains("nothing to drain") => {
             let report = json!({ "node": node, "draining": false, "done": true });
             return Ok(say(

@@ -20,7 +20,7 @@ use super::subscriptions::Topic;
 use super::transaction::Queue;
 use crate::command::{Local, Read, Replying};
 use crate::machine::{Answer, Draft};
-use crate::resp::Protocol;
+use crate::resp::{Protocol, Reply};
 
 /// The progress of a command.
 #[derive(Debug)]
@@ -40,6 +40,8 @@ pub enum State {
     Confirmed(Read),
     /// A command of another service. Without a reply in time, a write may or may not have been executed.
     Elsewhere { is_write: bool },
+    /// A reply that waits until the other nodes have counted their subscribers.
+    Counting(Reply),
     /// An answer that waits until all earlier commands are answered.
     Answered(Answer),
     /// An answer that waits for its turn. The client gets it, and all later ones, in this protocol.
@@ -178,9 +180,12 @@ impl Client {
             && self.weight.held_bytes < limits::KV_HELD_MAX_BYTES
     }
 
-    /// Whether the first command is a `PUBLISH`.
+    /// Whether the first command is a `PUBLISH` or a `PUBSUB` that has not started.
     pub fn is_publishing(&self) -> bool {
-        matches!(self.slots.front(), Some(Slot { state: State::Deferred(Local::Publish(_)), .. }))
+        matches!(
+            self.slots.front(),
+            Some(Slot { state: State::Deferred(Local::Publish(_) | Local::PubSub(_)), .. })
+        )
     }
 
     /// Whether the last command waits for another service.
@@ -249,6 +254,7 @@ impl Client {
             | State::ReadToStart(_)
             | State::Writing { .. }
             | State::Reading(_)
+            | State::Counting(_)
             | State::Elsewhere { .. } => unreachable!("these are not answerable"),
         };
         Some(Due { token: slot.token, entry: slot.entry, answerable })
@@ -342,6 +348,7 @@ impl State {
             State::Writing { .. }
             | State::Reading(_)
             | State::Confirmed(_)
+            | State::Counting(_)
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
@@ -359,6 +366,7 @@ impl State {
             | State::ReadToStart(_)
             | State::Writing { .. }
             | State::Reading(_)
+            | State::Counting(_)
             | State::Elsewhere { .. } => false,
         }
     }
@@ -377,6 +385,7 @@ impl State {
                 ..none
             },
             State::Deferred(local) => Weight { held_bytes: local.size_bytes(), ..none },
+            State::Counting(reply) => Weight { held_bytes: reply.size_bytes(), ..none },
             State::Elsewhere { .. } => none,
             State::Answered(answer) | State::Switched(_, answer) => {
                 Weight { held_bytes: answer.size_bytes(), ..none }

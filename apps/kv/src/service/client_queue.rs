@@ -72,7 +72,7 @@ impl KvService {
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
             && !known.waits_for_change(client, &self.machine, &mut self.waiting)
-            && !self.publishers.hold_back(client, known)
+            && !self.publishers.hold_back(client, known, &self.census)
             && let Some(Due { token, entry, answerable }) = known.pop_if_answerable(is_restoring)
         {
             let answer = match answerable {
@@ -191,6 +191,7 @@ impl KvService {
             State::Writing { .. }
             | State::Reading(_)
             | State::Confirmed(_)
+            | State::Counting(_)
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
@@ -221,7 +222,13 @@ impl KvService {
         }
     }
 
-    fn set_state(&mut self, client: ClientId, number: u64, state: State) -> Option<State> {
+    /// Changes the state of a command that is still pending. Returns the previous state.
+    pub(super) fn set_state(
+        &mut self,
+        client: ClientId,
+        number: u64,
+        state: State,
+    ) -> Option<State> {
         let known = self.clients.get_mut(&client)?;
         self.buffered_bytes -= known.buffered_bytes();
         let before = known.advance(number, state);

@@ -42,6 +42,7 @@ impl KvService {
                 Some(
                     State::Writing { .. }
                     | State::Confirmed(_)
+                    | State::Counting(_)
                     | State::Answered(_)
                     | State::Switched(..)
                     | State::Deferred(_),

@@ -14,6 +14,7 @@
 
 mod access;
 mod admitting;
+mod census;
 mod client;
 mod client_queue;
 mod commands;
@@ -44,7 +45,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::{IdMap, Instant, LogIndex, limits};
+use base::{IdMap, Instant, LogIndex, NodeId, limits};
 use bytes::Bytes;
 use sessions::{Coordinator, Ticket};
 
@@ -81,6 +82,14 @@ pub enum Output {
     /// [`KvService::handle_published`]. While it has to wait, call [`KvService::set_backed_up`]. A node that
     /// misses it must be sent [`MISSED_MESSAGES`].
     Broadcast {
+        /// The message.
+        bytes: Bytes,
+    },
+    /// Send this message to the service of one node, which handles it like an [`Output::Broadcast`]. It may
+    /// be lost.
+    Send {
+        /// The node.
+        to: NodeId,
         /// The message.
         bytes: Bytes,
     },
@@ -170,6 +179,7 @@ pub struct KvService {
     /// Invariant: set if there are `cancelled_reads`.
     needs_coordinator: bool,
     publishers: pubsub::Publishers,
+    census: census::Census,
     sentinel: failover::SentinelUse,
     /// The number of commands that other services have not answered yet.
     calls: usize,
@@ -227,6 +237,7 @@ impl KvService {
             cancelled_reads: Vec::new(),
             needs_coordinator: false,
             publishers: pubsub::Publishers::default(),
+            census: census::Census::default(),
             sentinel: failover::SentinelUse::default(),
             calls: 0,
             has_reads_before_writes: false,
@@ -336,6 +347,8 @@ impl KvService {
         if self.listeners_deadline().is_some_and(|at| at <= now) {
             self.end_listeners();
         }
+        self.now = self.now.max(now);
+        self.complete_counts();
         self.advance(coordinator, now);
     }
 
@@ -349,6 +362,7 @@ impl KvService {
             self.tick_at(coordinator),
             self.memory.poll_timeout(),
             self.listeners_deadline(),
+            self.census.poll_timeout(),
         ])
     }
 
@@ -421,6 +435,9 @@ impl KvService {
         }
         self.admit_writes(coordinator);
         self.serve_clients(coordinator);
+        if !self.publishers.waiting.is_empty() {
+            self.start_publishers(coordinator);
+        }
         if self.tick_at(coordinator).is_some_and(|at| at <= self.now) {
             coordinator.propose_tick(self.now);
         }

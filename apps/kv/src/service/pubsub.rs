@@ -12,6 +12,7 @@ use base::limits;
 use bytes::Bytes;
 use keyspace::position_of;
 
+use super::census::Census;
 use super::client::Client;
 use super::failover::SENTINEL_IS_USED;
 use super::gaps::{MISSED, UNMATCHED};
@@ -35,7 +36,7 @@ const FRAMING_BYTES: usize = 17;
 const UNSENT_MAX_BYTES: usize = 32 * 1024;
 /// Each message among the outputs counts this much more than its length.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
-const RESERVED: Reply = Reply::error("ERR only the cluster publishes on +switch-master");
+pub(super) const RESERVED: Reply = Reply::error("ERR only the cluster publishes on +switch-master");
 
 /// Slows publishers down to the pace of the other nodes.
 #[derive(Debug, Default)]
@@ -44,8 +45,8 @@ pub(super) struct Publishers {
     unsent_bytes: usize,
     /// Whether a message that the caller has taken waits for room in the links.
     is_backed_up: bool,
-    /// The clients that wait, each at most once.
-    waiting: Vec<ClientId>,
+    /// The clients whose next `PUBLISH` or `PUBSUB` has yet to start, each at most once.
+    pub(super) waiting: Vec<ClientId>,
 }
 
 impl Publishers {
@@ -54,14 +55,23 @@ impl Publishers {
         self.is_backed_up || self.unsent_bytes >= UNSENT_MAX_BYTES
     }
 
-    /// Whether the first command of this client has to wait. If so, the client is served again later.
+    /// Whether the first command of this client is a `PUBLISH` or a `PUBSUB` that cannot be answered at once.
+    /// If so, it is started later.
     #[inline]
-    pub(super) fn hold_back(&mut self, id: ClientId, client: &Client) -> bool {
-        let waits = self.must_wait() && client.is_publishing();
-        if waits && !self.waiting.contains(&id) {
-            self.waiting.push(id);
+    pub(super) fn hold_back(&mut self, id: ClientId, client: &Client, census: &Census) -> bool {
+        let waits = client.is_publishing() && (self.must_wait() || census.has_peers());
+        if waits {
+            self.enlist(id);
         }
         waits
+    }
+
+    /// Has the next commands of this client started as soon as possible.
+    #[inline(never)]
+    pub(super) fn enlist(&mut self, id: ClientId) {
+        if !self.waiting.contains(&id) {
+            self.waiting.push(id);
+        }
     }
 }
 
@@ -91,11 +101,8 @@ impl KvService {
     /// Sets whether an [`Output::Broadcast`] waits for room in the links. Meanwhile nothing is published.
     pub fn set_backed_up(&mut self, is_backed_up: bool) {
         self.publishers.is_backed_up = is_backed_up;
-        if !self.publishers.must_wait() {
-            for client in core::mem::take(&mut self.publishers.waiting) {
-                self.list(client);
-            }
-        }
+        self.needs_coordinator |=
+            !self.publishers.must_wait() && !self.publishers.waiting.is_empty();
     }
 
     /// Records that the caller has taken this message from the outputs.
@@ -105,7 +112,7 @@ impl KvService {
         self.set_backed_up(self.publishers.is_backed_up);
     }
 
-    /// `PUBLISH`. Returns the number of subscribers on this node.
+    /// `PUBLISH`, without a [census](super::census). Returns the number of subscribers on this node.
     pub(super) fn publish(&mut self, id: ClientId, Message { channel, text }: &Message) -> Reply {
         if channel == SWITCH_CHANNEL {
             return RESERVED;

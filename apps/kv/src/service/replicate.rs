@@ -1,6 +1,6 @@
 //! Applies committed entries, and passes the results of writes back to the clients.
 
-use base::{Instant, LogIndex};
+use base::{Instant, LogIndex, NodeId};
 use bytes::Bytes;
 use sessions::{Coordinator, Requester, Ticket, WriteError};
 
@@ -46,9 +46,9 @@ impl KvService {
 
     /// Handles a message from another node, if it is an [`Output::Broadcast`](super::Output::Broadcast).
     /// Returns false for any other message, which is for the coordinator.
-    pub fn handle_published(&mut self, message: &Bytes, now: Instant) -> bool {
+    pub fn handle_published(&mut self, from: NodeId, message: &Bytes, now: Instant) -> bool {
         self.now = self.now.max(now);
-        self.take_published(message) == Ok(true)
+        self.take_exchange(from, message) || self.take_published(message) == Ok(true)
     }
 
     /// Whether a write that another node has forwarded may be proposed.
@@ -83,6 +83,7 @@ impl KvService {
         self.execute_reads_before(payload, coordinator);
         let applied = self.machine.apply(index, payload);
         self.take_applied(applied, coordinator);
+        self.settle_transactions();
         self.advance(coordinator, now);
     }
 
@@ -198,7 +199,7 @@ impl KvService {
 
 #[cfg(test)]
 mod tests {
-    use base::{NodeId, limits};
+    use base::limits;
     use sessions::Config;
 
     use super::*;

@@ -51,11 +51,18 @@ impl KvService {
         self.counters.commands += 1;
         self.now = self.now.max(now);
         let state = match command {
-            Command::Local(Local::Exec) => self.end_transaction(client),
+            Command::Local(Local::Exec) => self.end_transaction(client, coordinator),
             Command::Local(Local::Subscribe(change)) => self.admit_subscription(change),
-            Command::Local(
-                local @ (Local::Publish(_) | Local::ConfigGet(_) | Local::ClientReply(_)),
-            ) => State::Deferred(local),
+            Command::Local(local @ (Local::Publish(_) | Local::PubSub(_))) => {
+                // It need not wait until those before it are answered.
+                if matches!(known.slots.back(), Some(Slot { state: State::Counting(_), .. })) {
+                    self.publishers.enlist(client);
+                }
+                State::Deferred(local)
+            }
+            Command::Local(local @ (Local::ConfigGet(_) | Local::ClientReply(_))) => {
+                State::Deferred(local)
+            }
             // Earlier commands are executed with the rights by which they were allowed.
             Command::Local(local) if local.changes_login() => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local, coordinator),

@@ -145,29 +145,24 @@ impl KvService {
         &self.clients[&entry.client].topics[entry.number as usize].name
     }
 
-    /// `PUBSUB`: the subscriptions on this node.
+    /// `PUBSUB`, without a [census](super::census): the subscriptions on this node.
     pub(super) fn show_subscriptions(&self, id: ClientId, question: &PubSub) -> Reply {
         let mut replies = Vec::new();
         match question {
             PubSub::Channels(pattern) => {
                 let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
-                let mut channels = Cursor::between(Entry::first_at(0), PATTERNS - 1);
-                while let Some(entry) = channels.next(&self.subscribers) {
-                    channels.skip_position();
-                    let name = self.topic_of(entry);
-                    if matcher.matches(pattern.as_deref().unwrap_or(b"*"), name) == Ok(true)
-                        && self.machine.shows(self.clients[&id].login, name, None)
+                for name in self.names_between(0, PATTERNS - 1) {
+                    if matcher.matches(pattern.as_deref().unwrap_or(b"*"), &name) == Ok(true)
+                        && self.machine.shows(self.clients[&id].login, &name, None)
                     {
-                        replies.push(Reply::Bulk(name.clone()));
+                        replies.push(Reply::Bulk(name));
                     }
                 }
             }
             PubSub::Subscribers(names) => {
                 for name in names {
-                    let mut cursor = Cursor::at(position_of(name));
-                    let count = core::iter::from_fn(|| cursor.next(&self.subscribers)).count();
                     replies.push(Reply::Bulk(name.clone()));
-                    replies.push(Reply::count(count));
+                    replies.push(Reply::count(self.count_at(position_of(name))));
                 }
             }
             PubSub::Patterns => return Reply::count(self.topics.patterns),

@@ -39,6 +39,8 @@ pub struct Queue {
     count: usize,
     /// Whether a command was refused. `EXEC` then executes none.
     is_broken: bool,
+    /// Whether a command is a `PUBLISH`.
+    publishes: bool,
 }
 
 impl KvService {
@@ -134,6 +136,7 @@ impl KvService {
         reserve(&mut queue.commands, length);
         Transaction::add_command(&mut queue.commands, words);
         queue.count += 1;
+        queue.publishes |= words[0].eq_ignore_ascii_case(b"publish");
         let after = queue.size_bytes();
         self.keep(client, before, after);
         Ok(QUEUED)
@@ -161,7 +164,7 @@ impl KvService {
     }
 
     /// `EXEC`.
-    pub(super) fn end_transaction(&mut self, client: ClientId) -> State {
+    pub(super) fn end_transaction(&mut self, client: ClientId, coordinator: &Coordinator) -> State {
         let Some(queue) = self.take_transaction(client) else {
             return State::Answered(EXEC_ALONE.into());
         };
@@ -170,6 +173,9 @@ impl KvService {
             return State::Answered(ABORTED.into());
         }
         let transaction = Transaction { watched, commands: queue.commands.into() };
+        if queue.publishes && self.counts_everywhere() {
+            self.count_for_transaction(client, &transaction, coordinator);
+        }
         self.admit_write(client, &Write::Transaction(transaction))
     }
 

@@ -135,6 +135,7 @@ impl Server {
             }
             Output::Service(kv::service::Output::Broadcast { .. }) => {}
             Output::Log(sessions::Output::Forward { .. })
+            | Output::Service(kv::service::Output::Send { .. })
             | Output::Service(kv::service::Output::Call { .. }) => {
                 panic!("a cluster of one forwards nothing")
             }

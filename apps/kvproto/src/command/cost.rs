@@ -62,7 +62,9 @@ impl Local {
             Local::Auth(given) | Local::Hello { auth: Some(given), .. } => {
                 given.password.len() + given.user.as_ref().map_or(0, Bytes::len)
             }
-            Local::ConfigGet(patterns) => size_of_words(patterns),
+            Local::ConfigGet(words) | Local::PubSub(super::PubSub::Subscribers(words)) => {
+                size_of_words(words)
+            }
             _ => 0,
         }
     }

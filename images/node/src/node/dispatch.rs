@@ -24,6 +24,10 @@ impl Node {
         self.has_moved = true;
         match output {
             StoreOutput::Broadcast { bytes } => self.publish(bytes, now),
+            StoreOutput::Send { to, bytes } => {
+                // If the link is full, the other node gives up on the answer.
+                self.replica.send_kv(to, wire::TraceContext::default(), bytes, now);
+            }
             StoreOutput::Call { question, command, caller } => {
                 if let Some((service, operation)) = services::of_redis(command.spec) {
                     let ServiceCommand { spec, arguments } = command;
@@ -132,6 +136,9 @@ impl Node {
     fn follow_contacts(&mut self, nodes: BTreeSet<NodeId>, now: Instant) {
         self.probe.get().set_peers(&nodes);
         self.services.broadcast(&|| Event::Peers(&nodes), now);
+        if let Some(kv) = self.state.store_mut() {
+            kv.set_peers(nodes.iter().copied());
+        }
         self.clients.set_peers(&Vec::from_iter(nodes));
         self.tell_membership();
         if let Some(routed) = &mut self.routed {

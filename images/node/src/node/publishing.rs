@@ -84,6 +84,17 @@ impl Node {
         if let Some(kv) = self.state.store_mut() {
             kv.set_backed_up(self.publishing.is_backed_up());
         }
+        self.give_up_on_lost();
+    }
+
+    /// Keeps the store from waiting for the nodes that do not get its messages.
+    fn give_up_on_lost(&mut self) {
+        let Some((kv, member)) = self.state.store_mut().zip(self.replica.member()) else { return };
+        kv.give_up_on(&|peer| {
+            !member.raft.configuration().members().any(|it| it == peer)
+                || member.links.backlog(peer).is_none_or(|link| link.is_silent)
+                || self.publishing.receivers.get(&peer).is_some_and(|it| it.has_missed)
+        });
     }
 
     fn publish_to(&mut self, to: NodeId, link: Backlog, message: &Bytes, now: Instant) {
@@ -107,6 +118,7 @@ impl Node {
         }
         receivers.retain(|_, it| it.has_missed || !it.link.is_idle);
         self.publishing.receivers = receivers;
+        self.give_up_on_lost();
     }
 
     fn review_receiver(&mut self, to: NodeId, receiver: &mut Receiver, now: Instant) {
@@ -119,6 +131,7 @@ impl Node {
         if before.epoch.is_some() && link.epoch > before.epoch {
             // It has restarted, which has ended its subscriptions.
             receiver.has_missed = false;
+            self.state.store_mut().into_iter().for_each(|kv| kv.give_up_on(&|peer| peer == to));
         } else if link.stream != before.stream {
             receiver.has_missed = true;
         }

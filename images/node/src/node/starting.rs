@@ -163,6 +163,7 @@ impl Node {
     pub(super) fn begin_service(&mut self, epoch: u64, now: Instant) {
         let config = Config { id: self.about.settings.id, epoch };
         self.probe.get().set_epoch(epoch);
+        self.clients.set_epoch(epoch);
         let wall_ms = self.timekeeper.wall_ms(now);
         let MemoryPlan { clients: buffers, replies: values, writes, .. } = self.about.memory;
         let memory = ClientMemory { buffers, values, writes };

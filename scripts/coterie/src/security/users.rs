@@ -35,6 +35,9 @@ pub(crate) struct Request {
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 struct Rights {
+    /// It may only use this Redis database; except with 0, it may flush that, and has no keys in HTTP or etcd
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(..i64::from(acl::DATABASES)))]
+    database: Option<u8>,
     /// It may read and write these keys and channels, such as 'shop:*'; may be repeated, like all that follow
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
     keys: Vec<String>,
@@ -99,6 +102,9 @@ impl Rights {
         }
         rules.extend(self.keys.iter().map(|it| format!("~{it} &{it}")));
         rules.extend(self.read_keys.iter().map(|it| format!("%R~{it}")));
+        rules.extend(self.database.map(|it| format!("db={it}")));
+        // Caches clear themselves so. Database 0 also has the keys of HTTP and etcd.
+        rules.extend(self.database.filter(|it| *it > 0).map(|_| "+flushdb".into()));
         rules.extend(self.secrets.iter().map(|it| format!("secret={it}")));
         // Every command of this program begins by looking for the leader.
         rules.extend(self.allow.iter().any(|it| it != "metrics").then(|| "+@members-read".into()));
@@ -107,6 +113,11 @@ impl Rights {
         rules.extend(self.allow.iter().map(|it| format!("+@{it}")));
         [rules, self.rule.clone()].concat().join(" ")
     }
+}
+
+/// The database to which these rules confine a user.
+fn database_in(rules: &str) -> Option<u8> {
+    rules.split(' ').filter_map(|it| it.strip_prefix("db=")?.parse().ok()).next_back()
 }
 
 fn body(rules: &str) -> Vec<u8> {
@@ -127,9 +138,10 @@ impl Request {
         )?;
         let session = Session::connect(target)?;
         let path = format!("/v1/users/{name}");
-        if matches!(action, Action::Set | Action::Renew) {
-            session.get(&path)?;
-        }
+        let before = matches!(action, Action::Set | Action::Renew)
+            .then(|| session.get(&path))
+            .transpose()?;
+        let confined_to = before.and_then(|it| database_in(it["rules"].as_str()?));
         let outcome = match action {
             Action::List => {
                 let users = session.get("/v1/users")?;
@@ -137,11 +149,19 @@ impl Request {
                     table(&users, &["name", "is_enabled", "passwords", "certificates", "rules"]);
                 Outcome::new(users, text)
             }
-            Action::Add | Action::Renew => self.enrol(&session, name, output)?,
-            Action::Set => Outcome::new(
-                session.change("POST", &path, &body(&self.rights.to_rules()))?,
-                format!("changed the rights of user '{name}'"),
-            ),
+            Action::Add => {
+                self.enrol(&session, name, output, database_in(&self.rights.to_rules()))?
+            }
+            Action::Renew => self.enrol(&session, name, output, confined_to)?,
+            Action::Set => {
+                // Older nodes do not know the rule `alldbs`, and have no user that needs it.
+                let release = if confined_to.is_some() { "alldbs " } else { "" };
+                let rules = format!("{release}{}", self.rights.to_rules());
+                Outcome::new(
+                    session.change("POST", &path, &body(&rules))?,
+                    format!("changed the rights of user '{name}'"),
+                )
+            }
             Action::Remove => Outcome::new(
                 session.change("DELETE", &path, &[])?,
                 format!("removed user '{name}'"),
@@ -153,6 +173,12 @@ impl Request {
     fn check(&self, action: Action) -> anyhow::Result<()> {
         let problem =
             match (matches!(action, Action::Add | Action::Set), self.rights != Rights::default()) {
+                (true, true)
+                    if self.rights
+                        == Rights { database: self.rights.database, ..Rights::default() } =>
+                {
+                    "say which keys of the database the user may use, such as --keys '*'"
+                }
                 (true, false) => {
                     "say what the user may do, with --keys, --read-keys, --allow or --rule"
                 }
@@ -167,8 +193,14 @@ impl Request {
     }
 
     /// The files come first, and stay unless the cluster has refused, so that no user is ever without them.
-    fn enrol(&self, session: &Session, name: &str, output: PathBuf) -> anyhow::Result<Outcome> {
-        let credentials = UserFiles::write(session, name, output)?;
+    fn enrol(
+        &self,
+        session: &Session,
+        name: &str,
+        output: PathBuf,
+        database: Option<u8>,
+    ) -> anyhow::Result<Outcome> {
+        let credentials = UserFiles::write(session, name, output, database.unwrap_or(0))?;
         let path = format!("/v1/users/{name}");
         let (answer, verb) = match self.action {
             Some(Action::Add) => {

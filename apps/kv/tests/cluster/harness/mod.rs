@@ -414,6 +414,7 @@ impl Cluster {
                 let others = (1..=self.nodes.len() as u16).filter(|other| id(*other) != from);
                 others.for_each(|other| self.send(from, id(other), bytes.clone()));
             }
+            Output::Service(kv::service::Output::Send { to, bytes }) => self.send(from, to, bytes),
             // Only subscribers have connections, and their tests fetch the messages.
             Output::Service(kv::service::Output::Ready { .. }) => {}
             Output::Service(kv::service::Output::Close { client }) => {

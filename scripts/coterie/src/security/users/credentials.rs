@@ -13,6 +13,8 @@ use tls::{Certificate, Key};
 
 use crate::security::Session;
 
+/// The name by which clients of Sentinel ask for the primary.
+const SERVICE: &str = "coterie";
 const FILES: [&str; 5] = ["token", "ca.pem", "cert.pem", "key.pem", "env"];
 
 /// A new password and a new certificate.
@@ -22,6 +24,10 @@ pub(super) struct UserFiles {
     pub(super) rules: String,
     /// A node's port for Redis clients. It is unknown if the ports of a remote cluster are forwarded.
     redis: Option<SocketAddr>,
+    /// The database that the user's clients select.
+    database: u8,
+    /// The known Redis ports of all nodes, separated by commas.
+    sentinels: String,
 }
 
 impl UserFiles {
@@ -29,6 +35,7 @@ impl UserFiles {
         session: &Session,
         user: &str,
         folder: PathBuf,
+        database: u8,
     ) -> anyhow::Result<UserFiles> {
         ensure!(
             fs::read_dir(&folder).map_or(!folder.exists(), |mut it| it.next().is_none()),
@@ -56,12 +63,19 @@ impl UserFiles {
             ("COTERIE_CERT_KEY", path("key.pem")),
             ("REDISCLI_AUTH", password.clone()),
         ];
-        let redis_url = redis.map(|it| ("REDIS_URL", format!("rediss://{user}:{password}@{it}")));
+        let selected = if database == 0 { String::new() } else { format!("/{database}") };
+        let redis_url =
+            redis.map(|it| ("REDIS_URL", format!("rediss://{user}:{password}@{it}{selected}")));
+        let sentinels = cluster.nodes().filter_map(|it| cluster.address(it, Protocol::Redis));
+        let sentinels = Vec::from_iter(sentinels.map(|it| it.to_string())).join(",");
+        let for_sentinel =
+            [("REDIS_SENTINELS", sentinels.clone()), ("REDIS_SENTINEL_SERVICE", SERVICE.into())];
+        let for_sentinel = for_sentinel.into_iter().filter(|_| redis.is_some());
         // Not etcdctl's own variables: it refuses options that one of them sets, too.
         let etcd = cluster
             .address(node, Protocol::Etcd)
             .map(|it| ("COTERIE_ETCD", format!("https://{it}")));
-        let variables = variables.into_iter().chain(redis_url).chain(etcd);
+        let variables = variables.into_iter().chain(redis_url).chain(for_sentinel).chain(etcd);
         let env = variables.map(|(name, value)| format!("export {name}={value}\n")).collect();
         let contents = [
             format!("{password}\n"),
@@ -72,7 +86,7 @@ impl UserFiles {
         ];
         let rules =
             format!("#{} cert={}", Digest::of(password.as_bytes()), certificate.fingerprint());
-        let this = UserFiles { folder, rules, redis };
+        let this = UserFiles { folder, rules, redis, database, sentinels };
         let write = |(name, content): (&str, String)| {
             file::replace(&this.folder.join(name), content.as_bytes(), file::PRIVATE)
         };
@@ -98,18 +112,31 @@ impl UserFiles {
         }
         let env = script::escaped(&self.folder.join("env").to_string_lossy());
         let mut lines = vec![format!("Try: . {env}")];
+        let select =
+            if self.database == 0 { String::new() } else { format!(" -n {}", self.database) };
         lines.extend(self.redis.filter(|_| has_keys).map(|address| {
             format!(
-                "redis-cli -h {} -p {} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami",
+                "redis-cli -h {} -p {}{select} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami",
                 address.ip(),
                 address.port()
             )
         }));
         let path = if has_keys { "v1/kv" } else { "metrics" };
-        lines.push(format!(
-            "curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \
-             \"$COTERIE_URL/{path}\"\n"
-        ));
-        lines.join("\n     ")
+        if self.database == 0 || !has_keys {
+            lines.push(format!(
+                "curl --cacert \"$COTERIE_CA\" --cert \"$COTERIE_CERT\" --key \"$COTERIE_CERT_KEY\" \
+                 \"$COTERIE_URL/{path}\""
+            ));
+        }
+        let mut advice = lines.join("\n     ") + "\n";
+        if has_keys && self.redis.is_some() {
+            advice += &format!(
+                "\nTo survive the loss of a node, configure Redis libraries for Sentinel:\n  \
+                 sentinels  {}\n  service    {SERVICE}\n  database   {}\n\
+                 Give the user, its password and the TLS options both for the sentinels and for the primary.\n",
+                self.sentinels, self.database
+            );
+        }
+        advice
     }
 }
