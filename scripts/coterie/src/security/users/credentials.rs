@@ -128,15 +128,16 @@ impl UserFiles {
                  \"$COTERIE_URL/{path}\""
             ));
         }
-        let mut advice = lines.join("\n     ") + "\n";
-        if has_keys && self.redis.is_some() {
-            advice += &format!(
-                "\nTo survive the loss of a node, configure Redis libraries for Sentinel:\n  \
-                 sentinels  {}\n  service    {SERVICE}\n  database   {}\n\
-                 Give the user, its password and the TLS options both for the sentinels and for the primary.\n",
-                self.sentinels, self.database
-            );
-        }
-        advice
+        let sentinel = self.redis.filter(|_| has_keys).map(|_| self.sentinel_advice());
+        sentinel.unwrap_or_default() + &lines.join("\n     ") + "\n"
+    }
+
+    fn sentinel_advice(&self) -> String {
+        let UserFiles { sentinels, database, .. } = self;
+        format!(
+            "To survive the loss of a node, configure Redis libraries for Sentinel:\n  \
+             sentinels  {sentinels}\n  service    {SERVICE}\n  database   {database}\n\
+             Give the user, its password and the TLS options both for the sentinels and for the primary.\n\n"
+        )
     }
 }
