@@ -25,7 +25,7 @@ _Static_assert(sizeof(long) == 8 && sizeof(void *) == 8, "sizes decide when memo
 
 Item script_input(void *exchange, int list, size_t index);
 bool script_word(void *exchange, const char *data, size_t size);
-long script_call(void *exchange);
+long script_call(void *exchange, long steps_left);
 Item script_receive(void *exchange);
 bool script_reply(void *exchange, Item item);
 void script_sha1(const char *data, size_t size, char *hex);

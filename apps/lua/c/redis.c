@@ -76,7 +76,7 @@ static bool execute(lua_State *L) {
         charge(16 + size / 8);
         if (!script_word(run.job.exchange, word, size)) stop(REFUSED);
     }
-    long steps = script_call(run.job.exchange);
+    long steps = script_call(run.job.exchange, run.job.steps);
     if (steps < 0) stop(REFUSED);
     charge(steps);
     lua_settop(L, 0);

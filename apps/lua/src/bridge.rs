@@ -98,8 +98,8 @@ macro_rules! calls {
 
         // SAFETY: the name is unique.
         #[unsafe(no_mangle)]
-        extern $abi fn script_call(exchange: &mut Exchange<'_>) -> i64 {
-            exchange.call().map_or(FAILED, i64::from)
+        extern $abi fn script_call(exchange: &mut Exchange<'_>, steps_left: i64) -> i64 {
+            exchange.call(steps_left.try_into().unwrap_or(0)).map_or(FAILED, i64::from)
         }
     };
 }

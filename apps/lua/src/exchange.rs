@@ -74,9 +74,9 @@ impl<'a> Exchange<'a> {
     }
 
     /// Executes the command, and returns the steps to charge for it; `None` if the host refuses it.
-    pub fn call(&mut self) -> Option<u32> {
+    pub fn call(&mut self, steps_left: u32) -> Option<u32> {
         let host = self.host.as_mut()?;
-        let result = host.call(&self.words);
+        let result = host.call(&self.words, steps_left);
         self.room_bytes = host.room_bytes();
         self.words.clear();
         self.words.shrink_to(WORDS_KEPT);

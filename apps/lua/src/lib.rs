@@ -45,11 +45,12 @@ impl Exceeded {
 
 /// Executes the commands of a script.
 pub trait Host {
-    /// Executes a command of at least one word. Returns its reply, and the steps to charge for it.
+    /// Executes a command of at least one word. Returns its reply, and the steps to charge for it. The host
+    /// should not start a command that takes more than `steps_left`.
     ///
     /// # Errors
     /// A limit of the host, which ends the script.
-    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded>;
+    fn call(&mut self, words: &[Bytes], steps_left: u32) -> Result<(Reply, u32), Exceeded>;
 
     /// The memory that the host has left for the next command, or for the reply of the script.
     fn room_bytes(&self) -> usize {

@@ -185,7 +185,7 @@ pub(super) struct Run<'a> {
     machine: &'a mut KvMachine,
     grant: Grant,
     edition: Edition,
-    /// The steps that are left. While a script runs, its own steps are not subtracted yet.
+    /// The steps that are left. While a script runs, its latest steps are not subtracted yet.
     steps: u32,
     /// The heap that is left for the replies of a transaction. From the second edition on, the command that a
     /// script calls and its reply must fit too, and so must the words that stay as events and messages.
@@ -320,7 +320,11 @@ impl Run<'_> {
 }
 
 impl Host for Run<'_> {
-    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
+    fn call(&mut self, words: &[Bytes], steps_left: u32) -> Result<(Reply, u32), Exceeded> {
+        // In the first edition, a command may start although the script has used up the steps for it.
+        if self.edition != Edition::First {
+            self.steps = steps_left;
+        }
         let before = self.steps;
         self.charge_words(words)?;
         let reply = self.parse(words).map_or_else(Ok, |command| self.execute(command, words))?;

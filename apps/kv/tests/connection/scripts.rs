@@ -239,3 +239,15 @@ fn a_script_may_write_several_long_values() {
     }
     assert_eq!(server.ask(1, &format!("DBSIZE\n{}\nDBSIZE", copy(4))), ":1 $-1 :5");
 }
+
+#[test]
+fn a_command_does_not_start_without_the_steps_for_it() {
+    let mut server = with_applications(1);
+    server.ask(1, "SETRANGE long 999999 x");
+    (0..15).for_each(|key| _ = server.ask(1, &format!("SETRANGE {key} 950000 x")));
+    let copy = "redis.call('copy','long','copy')";
+    assert!(server.ask(1, &eval(copy)).starts_with("-OOM"));
+    assert!(
+        server.ask(1, &eval(&format!("for i=1,1950000 do end {copy}"))).contains("too many steps")
+    );
+}

@@ -117,7 +117,7 @@ fn messages_must_fit_the_room_of_the_host() {
     /// Loses 100 bytes of room with each command.
     struct Shrinking(usize);
     impl Host for Shrinking {
-        fn call(&mut self, _: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
+        fn call(&mut self, _: &[Bytes], _: u32) -> Result<(Reply, u32), Exceeded> {
             self.0 -= 100;
             Ok((Reply::Ok, 0))
         }

@@ -20,7 +20,7 @@ const EDITIONS: [Edition; 2] = [Edition::First, Edition::Second];
 struct Echo;
 
 impl Host for Echo {
-    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
+    fn call(&mut self, words: &[Bytes], _: u32) -> Result<(Reply, u32), Exceeded> {
         match &words[0][..] {
             b"refused" => Err(Exceeded("ERR refused")),
             b"panic" => panic!("a bug of the host"),

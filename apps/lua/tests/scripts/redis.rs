@@ -56,7 +56,7 @@ impl Redis {
 }
 
 impl Host for Redis {
-    fn call(&mut self, words: &[Bytes]) -> Result<(Reply, u32), Exceeded> {
+    fn call(&mut self, words: &[Bytes], _: u32) -> Result<(Reply, u32), Exceeded> {
         Ok((self.execute(words), 0))
     }
 }
