@@ -166,7 +166,7 @@ impl<'a> Fields<'a> {
 /// The keys that etcd means by `key` and `range_end`.
 pub(crate) fn keys_of<'a>(key: &'a [u8], end: &'a [u8]) -> Keys<'a> {
     // Further bytes make no difference to any key that can exist.
-    let [key, end] = [key, end].map(|it| &it[..it.len().min(limits::KEY_MAX_BYTES + 1)]);
+    let [key, end] = [key, end].map(|it| &it[..it.len().min(limits::STORED_KEY_MAX_BYTES + 1)]);
     match end {
         [] => Keys::One(key),
         [0] => Keys::Range(key, None),
@@ -213,9 +213,18 @@ impl<'a> Range<'a> {
 impl<'a> Put<'a> {
     pub(crate) fn new(key: &'a [u8], value: &'a [u8], lease: u64) -> Result<Put<'a>, Error> {
         Error::EmptyKey.unless(!key.is_empty())?;
-        Error::KeyTooLong.unless(key.len() <= limits::KEY_MAX_BYTES)?;
-        Error::TooLarge.unless(value.len() <= limits::VALUE_MAX_BYTES)?;
-        Ok(Put { key, value: Some(value), lease: Some(lease), wants_previous: false })
+        let put = Put { key, value: Some(value), lease: Some(lease), wants_previous: false };
+        put.check_sizes(limits::STORED_KEY_MAX_BYTES, limits::STORED_VALUE_MAX_BYTES).map(|()| put)
+    }
+
+    /// Checks the limits of Redis commands. Before version 12, they are those of every put.
+    pub(crate) fn check_short(&self) -> Result<(), Error> {
+        self.check_sizes(limits::KEY_MAX_BYTES, limits::VALUE_MAX_BYTES)
+    }
+
+    fn check_sizes(&self, key_bytes_max: usize, value_bytes_max: usize) -> Result<(), Error> {
+        Error::KeyTooLong.unless(self.key.len() <= key_bytes_max)?;
+        Error::TooLarge.unless(self.value.is_none_or(|it| it.len() <= value_bytes_max))
     }
 
     fn decode(message: &'a [u8]) -> Result<Put<'a>, Error> {
@@ -327,6 +336,17 @@ impl<'a> Operation<'a> {
         test(self)
             || matches!(self, Operation::Txn { success, failure, .. }
                 if success.iter().chain(failure).any(|it| it.any(test)))
+    }
+
+    /// Applies [`Put::check_short`] to the puts of all branches.
+    pub(crate) fn check_short(&self) -> Result<(), Error> {
+        match self {
+            Operation::Put(put) => put.check_short(),
+            Operation::Txn { success, failure, .. } => {
+                success.iter().chain(failure).try_for_each(Operation::check_short)
+            }
+            Operation::Range(_) | Operation::Delete { .. } => Ok(()),
+        }
     }
 
     pub(crate) fn may_write(&self) -> bool {

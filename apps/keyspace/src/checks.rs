@@ -89,7 +89,7 @@ impl Keyspace {
         assert!(!self.is_ordered() || self.unordered() == 0, "all keys are in the tree");
         for id in self.lease_ids() {
             let lease = self.lease(id).expect("leases are in the table");
-            assert_eq!(lease.keys, self.keys_of_lease(lease.item).len(), "its keys are counted");
+            assert_eq!(lease.keys, self.keys_of_lease(lease.item).count(), "its keys are counted");
         }
     }
 }

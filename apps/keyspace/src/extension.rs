@@ -47,15 +47,18 @@ pub struct Metadata {
 }
 
 impl Cells {
-    /// Gives an item its extension.
+    /// Gives an item its extension. One with a long key has the cell already.
     pub(crate) fn extend(&mut self, item: CellId, metadata: Metadata) {
-        let (cell, _) = self.begin();
-        self.set_u64_at(cell, MODIFIED, self.modified(item).0);
+        let cell = self.extension(item).unwrap_or_else(|| {
+            let (cell, _) = self.begin();
+            self.set_u64_at(cell, MODIFIED, self.modified(item).0);
+            self.set_extension(item, cell);
+            cell
+        });
         self.set_u64_at(cell, CREATED, metadata.created);
         self.set_u64_at(cell, VERSION, metadata.version);
         self.set_u64_at(cell, LEASE, metadata.lease);
         self.set_u64_at(cell, Link::Older as usize, 0);
-        self.set_extension(item, cell);
     }
 
     /// The metadata of an item; `None` if the item is not ordered.

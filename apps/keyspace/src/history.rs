@@ -18,6 +18,8 @@ const HISTORY_SHARE: usize = 4;
 const RESERVED_SHARE: usize = 16;
 /// There is at most one change for this many cells of capacity, because the list of changes is on the heap.
 const CELLS_PER_CHANGE: usize = 16;
+/// Takes the place of [`CELLS_PER_CHANGE`] in a keyspace with [room](Keyspace::set_room).
+const CELLS_PER_CHANGE_WITH_ROOM: usize = 4;
 /// Maximum number of changes in the history. One entry may have to drop them all.
 pub const CHANGES_MAX: usize = 100_000;
 /// Maximum number of dropped changes that stay in memory for [readers](Keyspace::hold).
@@ -211,9 +213,11 @@ impl Keyspace {
         // An entry may have written keys after it has flushed the others.
         self.history.drop_through(&self.cells, self.history.revisions.dropped);
         let left = capacity.saturating_sub(self.data_cells + self.extra_cells(self.data_cells));
-        let cells_max = if self.room > 0 { left } else { left.min(capacity / HISTORY_SHARE) };
-        let changes_max = (capacity / CELLS_PER_CHANGE).min(CHANGES_MAX);
-        let changes_max = if self.is_ordered() { changes_max } else { 0 };
+        let (cells_max, changes_max) = match self.room {
+            0 => (left.min(capacity / HISTORY_SHARE), capacity / CELLS_PER_CHANGE),
+            _ => (left, capacity / CELLS_PER_CHANGE_WITH_ROOM),
+        };
+        let changes_max = if self.is_ordered() { changes_max.min(CHANGES_MAX) } else { 0 };
         while self.history.cells > cells_max || self.history_len() > changes_max {
             let oldest = self.history.at(self.history.kept).revision(&self.cells);
             self.history.drop_through(&self.cells, oldest);
@@ -287,6 +291,11 @@ impl Keyspace {
         }
         let offset = |position| (position - history.first) as usize;
         history.changes.range(offset(low)..offset(history.sealed)).copied()
+    }
+
+    /// Whether more dropped changes are in memory than readers may hold.
+    pub fn has_many_changes_to_free(&self) -> bool {
+        self.history.kept - self.history.first > HELD_MAX
     }
 
     #[inline]

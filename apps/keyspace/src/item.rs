@@ -44,8 +44,13 @@ pub(crate) const EXTENDED: u64 = 1 << 63;
 
 /// The lower bits of `lengths` contain the length of the value, the others that of the key.
 const VALUE_BITS: u32 = 21;
-const _: () = assert!(limits::VALUE_MAX_BYTES < 1 << VALUE_BITS);
-const _: () = assert!(limits::KEY_MAX_BYTES < 1 << (u32::BITS - VALUE_BITS));
+/// Stands for the length of a key that has at least so many bytes. Such an item always has an extension, and
+/// the length is in the two bytes at [`LONG_KEY_BYTES`], which the reference to the extension leaves free.
+const LONG_KEY: usize = (1 << (u32::BITS - VALUE_BITS)) - 1;
+const LONG_KEY_BYTES: usize = MODIFIED + size_of::<u32>();
+const _: () = assert!(limits::STORED_VALUE_MAX_BYTES < 1 << VALUE_BITS);
+const _: () = assert!(limits::STORED_KEY_MAX_BYTES <= u16::MAX as usize);
+const _: () = assert!(limits::KEY_MAX_BYTES < LONG_KEY);
 const _: () = assert!(HEAD_BYTES < CONTENT_BYTES);
 
 /// The deadline of an item that never expires.
@@ -112,7 +117,7 @@ impl Cells {
         let mut put = |at: usize, bytes: &[u8]| {
             head[at - LINK_BYTES..at - LINK_BYTES + bytes.len()].copy_from_slice(bytes);
         };
-        let lengths = (new.key.len() as u32) << VALUE_BITS | new.value_bytes as u32;
+        let lengths = (new.key.len().min(LONG_KEY) as u32) << VALUE_BITS | new.value_bytes as u32;
         put(TAG, &new.tag.to_le_bytes());
         put(USES, &((new.kind as u32) << KIND_SHIFT).to_le_bytes());
         put(DEADLINE, &new.deadline_ms.to_le_bytes());
@@ -120,7 +125,16 @@ impl Cells {
         put(LENGTHS, &lengths.to_le_bytes());
         self.append(&mut end, &head);
         self.append(&mut end, new.key);
+        if new.key.len() >= LONG_KEY {
+            self.set_long_key_bytes(item, new.key.len());
+        }
         (item, end)
+    }
+
+    #[cold]
+    fn set_long_key_bytes(&mut self, item: CellId, bytes: usize) {
+        self.extend(item, super::Metadata::default());
+        self.set_u32_at(item, LONG_KEY_BYTES, self.u32_at(item, LONG_KEY_BYTES) | bytes as u32);
     }
 
     pub(crate) fn chain(&self, item: CellId) -> Option<CellId> {
@@ -229,7 +243,10 @@ impl Cells {
     /// The length of the key.
     #[inline]
     pub fn key_bytes(&self, item: CellId) -> usize {
-        (self.u32_at(item, LENGTHS) >> VALUE_BITS) as usize
+        match (self.u32_at(item, LENGTHS) >> VALUE_BITS) as usize {
+            LONG_KEY => usize::from(self.u32_at(item, LONG_KEY_BYTES) as u16),
+            bytes => bytes,
+        }
     }
 
     /// The length of the value.

@@ -377,8 +377,13 @@ impl Keyspace {
         self.deadlines.first(&self.cells)
     }
 
-    /// The keys in a bucket, including expired ones.
+    /// The keys in a bucket, including expired ones, but not those that are too long for Redis commands.
     pub fn items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
+        self.keys_and_leases(bucket).filter(|item| is_listed(&self.cells, *item))
+    }
+
+    /// The keys in a bucket, including expired and long ones.
+    pub fn all_items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
         self.keys_and_leases(bucket).filter(|item| self.cells.kind(*item) != Kind::Lease)
     }
 
@@ -390,9 +395,7 @@ impl Keyspace {
     pub fn random(&mut self, clock_ms: u64) -> Option<CellId> {
         let cells = &self.cells;
         let is_visible = |item: &CellId| {
-            !cells.is_stale(*item)
-                && cells.kind(*item) != Kind::Lease
-                && cells.deadline_ms(*item) > clock_ms
+            !cells.is_stale(*item) && is_listed(cells, *item) && cells.deadline_ms(*item) > clock_ms
         };
         for _ in 0..RANDOM_TRIES.min(self.live.len() as u64) {
             self.random_tries += 1;
@@ -445,6 +448,11 @@ impl Keyspace {
     pub fn first_release_bytes(&self) -> usize {
         self.first_release_bytes
     }
+}
+
+/// Whether an item has a key that a Redis command could name.
+fn is_listed(cells: &Cells, item: CellId) -> bool {
+    cells.kind(item) != Kind::Lease && cells.key_bytes(item) <= limits::KEY_MAX_BYTES
 }
 
 /// The upper half of a key's hash.

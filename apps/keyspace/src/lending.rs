@@ -58,12 +58,12 @@ impl Keyspace {
         // A snapshot must not see an item twice, and one that is being restored is in no table yet.
         let can_move = self.moving.is_some() && self.walk.is_none() && self.incomplete.is_none();
         match cells.is_clearing() {
-            false if cells.can_give_up_bank(self.cells_needed()) => Some(Step::Begin),
+            false if cells.can_give_up_bank(self.cells_for_moving()) => Some(Step::Begin),
             false => self.wants_bank().then_some(Step::Regain),
             // Copies must not get cells that are in the way themselves.
             true if cells.is_sorting() => Some(Step::Sort),
             true if cells.is_clear() => Some(Step::Finish),
-            true if !self.has_cells_for_entry() => Some(Step::Cancel),
+            true if cells.available() < self.cells_for_moving() => Some(Step::Cancel),
             true => can_move.then_some(Step::Move),
         }
     }
@@ -76,7 +76,7 @@ impl Keyspace {
     pub fn settle_loan(&mut self) {
         match self.next_loan_step() {
             Some(Step::Begin) => {
-                self.cells.begin_clearance(self.cells_needed());
+                self.cells.begin_clearance(self.cells_for_moving());
                 self.moving = Some(Moving::Bucket(0));
             }
             Some(Step::Sort) => self.cells.sort(STEP_CELLS),
@@ -90,7 +90,10 @@ impl Keyspace {
 
     fn move_items(&mut self) {
         let mut work = 0;
-        while work < STEP_CELLS && !self.cells.is_clear() && self.has_cells_for_entry() {
+        while work < STEP_CELLS
+            && !self.cells.is_clear()
+            && self.cells.available() >= self.cells_for_moving()
+        {
             work += BUCKET_CELLS;
             self.moving = match self.moving {
                 Some(Moving::Bucket(bucket)) => Some(self.move_in_table(bucket, &mut work)),

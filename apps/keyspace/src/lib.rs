@@ -30,6 +30,7 @@ pub use hash::position_of;
 pub use history::{CHANGES_MAX, Change, Revisions};
 pub use item::{Kind, NEVER, NewItem, item_cells};
 pub use keyspace::{ENTRY_CELLS_MAX, Keyspace, Part, Properties, first_release_cost, tag_of};
-pub use leases::{LEASE_CELLS, LEASE_KEYS_MAX, Lease};
+pub use leases::{LEASE_CELLS, Lease};
 pub use ranges::{Keys, Scan, Visit};
+pub use room::LARGE_ENTRY_CELLS;
 pub use saving::Lineage;

@@ -30,6 +30,15 @@ impl<'a> Keys<'a> {
         }
     }
 
+    /// Whether a key could be in both selections.
+    pub fn overlap(self, other: Keys<'_>) -> bool {
+        let begins_in = |one: Keys<'_>, keys: Keys<'_>| {
+            let (Keys::One(first) | Keys::Range(first, _)) = one;
+            keys.include(&|bound| first.cmp(bound))
+        };
+        begins_in(self, other) || begins_in(other, self)
+    }
+
     /// A prefix that all selected keys have.
     pub fn prefix(self) -> &'a [u8] {
         match self {

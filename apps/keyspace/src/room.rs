@@ -3,9 +3,14 @@
 //! Every entry gets [`ENTRY_CELLS_MAX`], for which each node has a reserve. In a keyspace that has been given
 //! [room](Keyspace::set_room), an entry may also use a part of what the data has left of its limit.
 
-use super::cells::CELL_BYTES;
+use base::limits;
+
+use super::cells::{CELL_BYTES, cells_for};
 use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
 
+/// Enough cells for the longest request of an etcd client, and so for any item.
+pub const LARGE_ENTRY_CELLS: usize = ENTRY_CELLS_MAX * 3 / 2;
+const _: () = assert!(LARGE_ENTRY_CELLS > cells_for(limits::ETCD_REQUEST_MAX_BYTES) + 1_024);
 /// An entry gets at most this many cells beyond [`ENTRY_CELLS_MAX`].
 pub(crate) const EXTRA_CELLS_MAX: usize = (4 << 20) / CELL_BYTES;
 /// An entry gets at most the capacity divided by this, so that a small store still has a history.
@@ -36,6 +41,11 @@ impl Keyspace {
         let taken = ENTRY_CELLS_MAX + self.data_cells + self.history_cells();
         let possible = self.cells.total().saturating_sub(taken);
         ENTRY_CELLS_MAX + self.extra_cells(self.data_cells).min(possible)
+    }
+
+    /// The number of cells that must be available to move any item, without holding up an entry.
+    pub(crate) fn cells_for_moving(&self) -> usize {
+        self.cells_needed().max(if self.room > 0 { LARGE_ENTRY_CELLS } else { 0 })
     }
 
     /// Whether [`Keyspace::cells_needed`] are available.

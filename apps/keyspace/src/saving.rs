@@ -2,8 +2,8 @@
 //!
 //! The old items come first, in the order of the changes that have ended them. Each item names its changes.
 
-use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
+use base::{LogIndex, limits};
 
 use super::cells::{CellId, ChainEnd};
 use super::extension::{Link, Metadata, Number};
@@ -134,8 +134,9 @@ impl Keyspace {
         require(
             lineage.is_some() == (u64::from(new.tag) < self.ordered_below) && modified < EXTENDED,
         )?;
+        require(lineage.is_some() || new.key.len() <= limits::KEY_MAX_BYTES)?;
         require(metadata.lease == 0 || new.deadline_ms == NEVER && !is_lease)?;
-        let is_valid_lease = new.key.len() == size_of::<u64>() && new.deadline_ms != NEVER;
+        let is_valid_lease = super::leases::is_valid_key(new.key) && new.deadline_ms != NEVER;
         require(!is_lease || is_valid_lease && self.is_ordered() && ended_by == 0)?;
         let is_recent = lineage.is_some() && !is_lease && modified > self.history.revisions.dropped;
         require(is_recent == (written_by > 0))?;

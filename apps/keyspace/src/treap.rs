@@ -142,11 +142,14 @@ impl Treap {
     }
 
     /// The items that are equal to what `locate` looks for, in order.
-    pub fn select(&self, cells: &Cells, locate: &dyn Fn(CellId) -> Ordering) -> Vec<CellId> {
-        let mut found = Vec::new();
+    pub fn select(
+        self,
+        cells: &Cells,
+        locate: impl Fn(CellId) -> Ordering,
+    ) -> impl Iterator<Item = CellId> {
         let mut waiting = Vec::new();
         let mut next = self.root;
-        loop {
+        core::iter::from_fn(move || {
             while let Some(item) = next {
                 let place = locate(item);
                 if place.is_eq() {
@@ -154,15 +157,29 @@ impl Treap {
                 }
                 next = if place.is_lt() { cells.right(item) } else { cells.left(item) };
             }
-            let Some(item) = waiting.pop() else { return found };
-            found.push(item);
+            let item = waiting.pop()?;
             next = cells.right(item);
+            Some(item)
+        })
+    }
+
+    /// The last item that [`Treap::select`] would return.
+    pub fn last(self, cells: &Cells, locate: impl Fn(CellId) -> Ordering) -> Option<CellId> {
+        let mut last = None;
+        let mut next = self.root;
+        while let Some(item) = next {
+            let place = locate(item);
+            if place.is_eq() {
+                last = Some(item);
+            }
+            next = if place.is_le() { cells.right(item) } else { cells.left(item) };
         }
+        last
     }
 
     /// Returns the number of items.
     pub fn check_invariants(&self, cells: &Cells, compare: impl Order) -> usize {
-        let items = self.select(cells, &|_| Ordering::Equal);
+        let items = Vec::from_iter(self.select(cells, |_| Ordering::Equal));
         assert!(
             items.is_sorted_by(|one, next| compare(cells, *one, *next).is_lt()),
             "items ascend"

@@ -88,11 +88,8 @@ fn execute(keyspace: &mut Keyspace, write: &Write) {
         Write::Revoke(id) => {
             keyspace.put_lease(*id, 5, 7);
             let lease = keyspace.lease(*id).unwrap().item;
-            keyspace
-                .keys_of_lease(lease)
-                .into_iter()
-                .chain([lease])
-                .for_each(|it| keyspace.remove(it));
+            let items = Vec::from_iter(keyspace.keys_of_lease(lease).chain([lease]));
+            items.into_iter().for_each(|it| keyspace.remove(it));
         }
         Write::Compact(revision) => keyspace.compact(*revision),
         Write::Flush => keyspace.clear(),

@@ -184,6 +184,9 @@ impl Replay {
     /// # Errors
     /// If a state is too large.
     pub fn finish(mut self) -> Result<(KvMachine, States), String> {
+        while self.machine.is_deleting() {
+            self.machine.reclaim();
+        }
         let states = NamedMachines::new(&mut self.services, &mut self.security)
             .save(self.machine.settings().version);
         let mut states = states.map_err(|error| error.to_string())?;

@@ -84,7 +84,7 @@ impl Limits {
     /// is copied several times on its way. It is at least 128 KiB, and at most the store's largest value.
     pub fn value_bytes(&self) -> usize {
         let quarter = usize::try_from(self.runtime.touched_bytes / 4).unwrap_or(usize::MAX);
-        quarter.clamp(limits::WASI_VALUES_MIN_BYTES, limits::VALUE_MAX_BYTES)
+        quarter.clamp(limits::WASI_VALUES_MIN_BYTES, limits::STORED_VALUE_MAX_BYTES)
     }
 
     pub(crate) fn check(&self) -> Result<(), StartError> {

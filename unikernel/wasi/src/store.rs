@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::limits::{KEY_MAX_BYTES, WASI_INSTANCES_MAX};
+use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES, WASI_INSTANCES_MAX};
 use wasm::SnapshotError::Damaged;
 
 use crate::config::Limits;
@@ -116,6 +116,11 @@ impl Store {
     pub(crate) fn new(limits: &Limits) -> Store {
         let value_bytes_max = limits.value_bytes();
         Store { last_ticket: 0, pending: Vec::new(), reported: 0, value_bytes_max }
+    }
+
+    /// The longest value that a program may write. It may read the longer ones of etcd's clients.
+    pub(crate) fn written_bytes_max(&self) -> usize {
+        self.value_bytes_max.min(VALUE_MAX_BYTES)
     }
 
     pub(crate) fn is_waiting(&self) -> bool {

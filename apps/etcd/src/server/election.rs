@@ -63,7 +63,7 @@ impl Candidate {
         self.forget_interests(turn.call.number, turn.interests);
         let machine = turn.kv.machine();
         let own = Fields::of(self.leader_key());
-        if machine.is_restoring() {
+        if machine.is_restoring() || machine.is_deleting() {
             return Err(Stop::Later);
         }
         queue::place_of(machine, &own).ok_or(Error::SessionExpired)?;

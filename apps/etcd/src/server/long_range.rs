@@ -55,7 +55,7 @@ impl LongRange {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.request.len() + 2 * base::limits::KEY_MAX_BYTES
+        size_of::<LongRange>() + self.request.len() + self.cursor.as_ref().map_or(0, Vec::capacity)
     }
 
     /// Does one step of either pass.

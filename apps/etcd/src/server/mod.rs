@@ -11,6 +11,7 @@ mod hashing;
 mod health;
 mod host;
 mod interests;
+mod large_write;
 mod log;
 mod login;
 mod long_range;
@@ -78,6 +79,8 @@ struct Situation {
     /// The revision of the users and their rules.
     policy: u32,
     is_restoring: bool,
+    /// Whether the store has deleted only a part of the keys of a revision.
+    is_deleting: bool,
     /// Whether the node has been without a leader for too long.
     is_cut_off: bool,
 }
@@ -289,6 +292,7 @@ impl Server {
         let situation = Situation {
             policy: machine.policy().revision(),
             is_restoring: machine.is_restoring(),
+            is_deleting: machine.is_deleting(),
             is_cut_off: self.cut_off_at.is_some_and(|at| at <= now),
         };
         if machine.has_bug(Mutant::SnapshotsRewindWatches) && self.situation.is_restoring {
@@ -317,7 +321,7 @@ impl Server {
                 self.touched.push(id);
             }
         }
-        if !situation.is_restoring {
+        if !situation.is_restoring && !situation.is_deleting {
             self.interests.follow(machine.keyspace(), &mut |interest, quiet| {
                 if let Some(call) = calls.wake(interest.call) {
                     call.task.handle_change(interest.watch, quiet);
@@ -348,7 +352,7 @@ impl Server {
         } else if self.situation.is_cut_off && (call.needs_leader || self.situation.is_restoring) {
             Some(Error::NoLeader.into())
         } else {
-            self.situation.is_restoring.then_some(Stop::Later)
+            (self.situation.is_restoring || self.situation.is_deleting).then_some(Stop::Later)
         }
     }
 

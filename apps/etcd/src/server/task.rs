@@ -14,6 +14,7 @@ use super::handover::Handover;
 use super::hashing::Hashing;
 use super::health::Probe;
 use super::interests::Interests;
+use super::large_write::LargeWrite;
 use super::long_range::LongRange;
 use super::maintenance;
 use super::turn::{BYTES_PER_WORK, STEP_BYTES, STEP_WORK, Stop, Turn, WHOLE_MAX_BYTES};
@@ -22,13 +23,16 @@ use crate::error::Error;
 use crate::request::{Fields, Operation, Target};
 use crate::rights;
 use crate::store::queue::{self, Queue};
-use crate::store::{WORK_MAX, WriteReply, lease, txn};
+use crate::store::{WORK_MAX, WriteReply, lease, parcel, txn};
 
 /// What a call has to do next.
 pub(super) enum Task {
     /// Wait for the next request.
     Receive,
+    LargeWrite(Box<LargeWrite>),
     Write {
+        /// What the log calls the request.
+        method: Method,
         /// Empty once the log has taken it.
         request: Vec<u8>,
         /// The expected length of the reply.
@@ -61,7 +65,14 @@ impl Task {
                     None if turn.connection.is_input_over(turn.call.id) => Task::Done,
                     None => return Err(Stop::Later),
                 },
-                Task::Write { request, reply_bytes } => write(turn, request, *reply_bytes)?,
+                Task::LargeWrite(large) => Task::Write {
+                    method: large.prepare(turn)?,
+                    request: core::mem::take(&mut large.request),
+                    reply_bytes: large.reply_bytes,
+                },
+                Task::Write { method, request, reply_bytes } => {
+                    write(turn, *method, request, *reply_bytes)?
+                }
                 Task::Read { request, is_serializable } => {
                     *is_serializable |= turn.machine().has_bug(Mutant::RangesSkipConfirmation);
                     turn.await_data(*is_serializable)?;
@@ -118,6 +129,7 @@ impl Task {
             Task::Write { request, .. } | Task::Read { request, .. } | Task::Maintain(request) => {
                 request.capacity()
             }
+            Task::LargeWrite(large) => large.memory_bytes(),
             Task::LongRange(range) => range.memory_bytes(),
             Task::Watch(watches) => watches.memory_bytes(),
             Task::Campaign(candidate) => candidate.memory_bytes(),
@@ -133,6 +145,7 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
     let mut writes = false;
     let mut is_serializable = false;
     let mut reply_bytes = 0;
+    let mut old_limits = Ok(());
     let verdict = match method {
         Method::Range | Method::Put | Method::DeleteRange | Method::Txn => {
             let operation = Operation::decode(method, &request)?;
@@ -141,6 +154,8 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
             writes = operation.may_write();
             if writes {
                 reply_bytes = txn::guess_bytes(turn.machine(), &operation);
+                let is_whole = request.len() <= parcel::WHOLE_MAX_BYTES;
+                old_limits = Error::TooLarge.unless(is_whole).and(operation.check_short());
             }
             rights::to_run(caller, &operation)
         }
@@ -178,16 +193,23 @@ fn admit(turn: &mut Turn<'_>, request: Vec<u8>) -> Result<Task, Error> {
     let request =
         if method == Method::LeaseKeepAlive { join_renewals(turn, request) } else { request };
     turn.work += request.len() / BYTES_PER_WORK;
-    Ok(if writes {
-        Task::Write { request, reply_bytes }
-    } else {
-        Task::Read { request, is_serializable }
+    Ok(match old_limits {
+        Err(error) => {
+            Task::LargeWrite(Box::new(LargeWrite::new(turn, request, reply_bytes, error)))
+        }
+        Ok(()) if writes => Task::Write { method, request, reply_bytes },
+        Ok(()) => Task::Read { request, is_serializable },
     })
 }
 
 /// Sends a request through the log, and responds with the result.
-fn write(turn: &mut Turn<'_>, request: &mut Vec<u8>, reply_bytes: usize) -> Result<Task, Stop> {
-    let reply = turn.await_write(request, reply_bytes)?;
+fn write(
+    turn: &mut Turn<'_>,
+    method: Method,
+    request: &mut Vec<u8>,
+    reply_bytes: usize,
+) -> Result<Task, Stop> {
+    let reply = turn.await_write(method, request, reply_bytes)?;
     if let Method::Lock | Method::Campaign = turn.call.method {
         return Ok(Task::Campaign(Candidate::new(reply)));
     }

@@ -316,6 +316,7 @@ impl Turn<'_> {
     /// Sends a request through the log, and waits for the reply. `request` is emptied once the log has it.
     pub(super) fn await_write(
         &mut self,
+        method: Method,
         request: &mut Vec<u8>,
         reply_bytes: usize,
     ) -> Result<Bytes, Stop> {
@@ -323,8 +324,7 @@ impl Turn<'_> {
             self.await_order()?;
             self.await_room()?;
             self.await_memory(reply_bytes)?;
-            let command =
-                Command { grant: self.call.caller.grant, method: self.call.method, request };
+            let command = Command { grant: self.call.caller.grant, method, request };
             if !self.log.write(self.coordinator, self.call.number, command, reply_bytes, self.now) {
                 self.call.queued_bytes = request.len();
                 return Err(self.park(Error::TooManyRequests));

@@ -32,10 +32,17 @@ pub(super) struct Watch {
     pub(super) seen: u64,
 }
 
-/// The events of one response. A batch consists of whole revisions.
+/// The events of one response. A batch consists of whole revisions, so it can take many turns to measure.
+#[derive(Default)]
 pub(super) struct Batch {
     /// The last revision of the batch.
     through: u64,
+    /// Whether the batch has all of its changes.
+    is_measured: bool,
+    /// Whether the client has got a part of the batch.
+    pub(super) is_begun: bool,
+    /// The length as JSON of the events after the first [`STEP_WORK`] changes, which only a long revision has.
+    late_json_bytes: usize,
     /// The number of changes in the batch, including those that are not for this watch.
     changes: usize,
     /// How many of `changes` have been looked at for sending.
@@ -106,31 +113,44 @@ impl Watch {
         (is_wanted && !is_lost).then(|| Event::of(machine, change, self.wants_previous))
     }
 
-    /// Chooses the next events.
-    pub(super) fn measure(&self, turn: &mut Turn<'_>) -> Batch {
+    /// Adds more changes to a batch. Returns whether it has all.
+    pub(super) fn measure(&self, batch: &mut Batch, turn: &mut Turn<'_>) -> bool {
+        if batch.is_measured {
+            return true;
+        }
         let machine = turn.kv.machine();
-        let mut batch = Batch { through: self.seen, changes: 0, done: 0, bytes: 0, owed: 0 };
-        for (count, change) in machine.keyspace().changes_after(self.seen).enumerate() {
+        let start = batch.changes;
+        batch.through = batch.through.max(self.seen);
+        for change in machine.keyspace().changes_after(self.seen).skip(start) {
             let revision = change.revision(machine.keyspace().cells());
-            if revision > batch.through && (batch.bytes >= STEP_BYTES / 2 || count >= STEP_WORK) {
-                return batch;
+            let is_late = batch.changes >= STEP_WORK;
+            batch.is_measured =
+                revision > batch.through && (batch.bytes >= STEP_BYTES / 2 || is_late);
+            if batch.is_measured || batch.changes >= start + STEP_WORK {
+                return batch.is_measured;
             }
             batch.through = revision;
-            batch.changes = count + 1;
-            batch.bytes += self.event(machine, change).map_or(0, |event| event.bytes());
+            batch.changes += 1;
+            if let Some(event) = self.event(machine, change) {
+                batch.bytes += event.bytes();
+                batch.late_json_bytes += if is_late { event.json_bytes() } else { 0 };
+            }
             turn.work += 1;
         }
-        Batch { through: turn.revision().max(self.seen), ..batch }
+        batch.through = turn.revision().max(self.seen);
+        batch.is_measured = true;
+        true
     }
 
     /// Makes the gateway send the message that has just been started as one chunk. The message has the events
-    /// of the changes at `places`.
-    fn keep_together(&self, places: Range<usize>, turn: &mut Turn<'_>) {
+    /// of the changes at `places`, and `more_bytes` of JSON.
+    fn keep_together(&self, places: Range<usize>, more_bytes: usize, turn: &mut Turn<'_>) {
         let machine = turn.kv.machine();
         turn.connection.keep_together(turn.call.id, &|| {
             let changes =
                 machine.keyspace().changes_after(self.seen).skip(places.start).take(places.len());
-            changes.filter_map(|it| self.event(machine, it)).map(|it| it.json_bytes()).sum()
+            let events = changes.filter_map(|it| self.event(machine, it));
+            events.map(|it| it.json_bytes()).sum::<usize>() + more_bytes
         });
     }
 
@@ -150,25 +170,27 @@ impl Watch {
     fn send_events(&mut self, id: u64, batch: &mut Batch, turn: &mut Turn<'_>) {
         let start = batch.done;
         let events = self.encode_events(batch, turn.kv.machine());
+        turn.work += batch.done - start;
         if events.is_empty() {
             return;
         }
         self.is_quiet = false;
+        let is_begun = core::mem::replace(&mut batch.is_begun, true);
         // The changes that the new message covers, and how many of its bytes follow `events`.
-        let (places, rest) = match self.wants_fragments {
-            true => (start..batch.done, batch.owed),
-            false if start == 0 => (0..batch.changes, batch.bytes),
-            false => return turn.send_part(events),
+        let (places, more_bytes, rest) = match self.wants_fragments {
+            true => (start..batch.done, 0, batch.owed),
+            false if is_begun => return turn.send_part(events),
+            false => (0..batch.changes.min(STEP_WORK), batch.late_json_bytes, batch.bytes),
         };
         // Some clients resume after the header, so it must not promise more than the batch has.
         let mut out = turn.header(batch.through);
         numbers(&mut out, &[(WATCH_ID, id), (FRAGMENT, (rest < batch.bytes).into())]);
         if rest == 0 {
             turn.send_after(&out, events);
-            self.keep_together(places, turn);
+            self.keep_together(places, more_bytes, turn);
         } else {
             turn.connection.send_long(turn.call.id, &out, events.len() + rest);
-            self.keep_together(places, turn);
+            self.keep_together(places, more_bytes, turn);
             turn.send_part(events);
         }
     }
@@ -176,7 +198,8 @@ impl Watch {
     /// The next events of a batch. A long event ends the result, which has only its beginning.
     fn encode_events(&self, batch: &mut Batch, machine: &KvMachine) -> Vec<u8> {
         let mut events = Vec::new();
-        let mut changes = machine.keyspace().changes_after(self.seen).skip(batch.done);
+        let mut changes =
+            machine.keyspace().changes_after(self.seen).skip(batch.done).take(STEP_WORK);
         while events.len() < batch.bytes.min(STEP_BYTES)
             && let Some(change) = changes.next()
         {

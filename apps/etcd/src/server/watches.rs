@@ -213,13 +213,16 @@ impl Watches {
     fn catch_up(&mut self, turn: &mut Turn<'_>) -> Result<bool, Stop> {
         let Some(Behind { id, seen }) = self.behind.pop_front() else { return Ok(false) };
         if seen < turn.machine().keyspace().oldest_in_memory() {
-            Error::TooSlow.unless(self.batch.is_none())?;
+            Error::TooSlow.unless(self.batch.take().is_none_or(|it| !it.is_begun))?;
             report_compaction(turn, id);
             return Ok(self.remove(turn, id));
         }
         let watch = self.all.get_mut(&id).expect("a watch that is behind exists");
-        let mut batch = self.batch.take().unwrap_or_else(|| watch.measure(turn));
-        let memory = turn.await_memory(batch.step_bytes());
+        let mut batch = self.batch.take().unwrap_or_default();
+        let memory = match watch.measure(&mut batch, turn) {
+            true => turn.await_memory(batch.step_bytes()),
+            false => Err(Stop::Again),
+        };
         if memory.is_err() || !watch.send(id, &mut batch, turn) {
             self.batch = Some(batch);
             self.behind.push_front(Behind { id, seen });

@@ -9,11 +9,11 @@ use etcdapi::{
     lease_grant_request, lease_grant_response, lease_keep_alive_request, lease_keep_alive_response,
     lease_leases_response, lease_revoke_request, lease_status, lease_time_to_live_request,
 };
-use keyspace::{Keys, LEASE_CELLS, LEASE_KEYS_MAX, Lease, position_of};
+use keyspace::{Keys, LEASE_CELLS, Lease, position_of};
 use kv::{KvMachine, Mutant};
 use protobuf::Message;
 
-use super::WORK_MAX;
+use super::{WORK_MAX, has_wide_limits};
 use crate::encode::{begin, nested, numbers};
 use crate::error::Error;
 use crate::request::Fields;
@@ -22,6 +22,9 @@ use crate::rights;
 /// etcd's bounds for the time to live, in seconds.
 const TTL_MIN: u64 = 2;
 const TTL_MAX: u64 = 9_000_000_000;
+/// Maximum number of keys of a lease whose rights are checked key by key. Before version 12, no lease has
+/// more.
+pub(crate) const LEASE_KEYS_MAX: usize = 10_000;
 /// How many leases one command renews if their keys need no check.
 const RENEWALS_MAX: usize = 256;
 /// The work of a renewal, apart from checking its keys.
@@ -43,15 +46,40 @@ pub(crate) fn check_keys(
     lease: Lease,
     right: fn(&Caller, Keys<'_>) -> Result<(), Denied>,
 ) -> KeyCheck {
-    if right(caller, Keys::ALL).is_ok() {
+    if right(caller, Keys::ALL).is_ok() || has_right_to_prefix(machine, caller, lease, &[], right) {
         return KeyCheck { work: 0, verdict: Ok(()) };
+    } else if lease.keys > LEASE_KEYS_MAX {
+        return KeyCheck { work: 0, verdict: Err(Error::Denied) };
     }
     let mut key = Vec::new();
-    let verdict = machine.keyspace().keys_of_lease(lease.item).into_iter().try_for_each(|item| {
+    let verdict = machine.keyspace().keys_of_lease(lease.item).try_for_each(|item| {
         machine.keyspace().cells().copy_key(item, &mut key);
         right(caller, Keys::One(&key)).or(Err(Error::Denied))
     });
     KeyCheck { work: lease.keys, verdict }
+}
+
+/// Whether a user has a right to the prefix that the keys of a lease share with the `added` ones. This looks
+/// only at the first and the last key of the lease, and is false before version 12.
+pub(crate) fn has_right_to_prefix(
+    machine: &KvMachine,
+    caller: &Caller,
+    lease: Lease,
+    added: &[&[u8]],
+    right: fn(&Caller, Keys<'_>) -> Result<(), Denied>,
+) -> bool {
+    let keyspace = machine.keyspace();
+    let ends =
+        keyspace.keys_of_lease(lease.item).next().zip(keyspace.last_key_of_lease(lease.item));
+    let Some(ends) = ends.filter(|_| has_wide_limits(machine)) else { return false };
+    let [first, last] = <[_; 2]>::from(ends).map(|item| {
+        let mut key = Vec::new();
+        keyspace.cells().copy_key(item, &mut key);
+        key
+    });
+    let first = added.iter().copied().fold(&first[..], Ord::min);
+    let end = [added.iter().copied().fold(&last[..], Ord::max), &[0]].concat();
+    right(caller, Keys::Range(first, Some(&end))).is_ok()
 }
 
 /// Creates a lease for `ttl` seconds. Returns its ID, which is chosen here if `id` is 0.

@@ -6,13 +6,14 @@
 //! ```
 
 pub(crate) mod lease;
+pub(crate) mod parcel;
 pub(crate) mod queue;
 pub(crate) mod range;
 pub(crate) mod txn;
 
 use alloc::vec::Vec;
 
-use acl::Grant;
+use acl::{Caller, Grant};
 use base::codec::{Codec, Writer};
 use bytes::Bytes;
 use etcdapi::{Method, compaction_request};
@@ -25,7 +26,7 @@ use crate::request::{Fields, Operation};
 /// A range is never written to the log, so there its number stands for a step that orders more keys.
 pub(crate) const ORDER: Method = Method::Range;
 /// The methods by their numbers in the log.
-const LOGGED: [Method; 13] = [
+const LOGGED: [Method; 15] = [
     ORDER,
     Method::Put,
     Method::DeleteRange,
@@ -39,6 +40,8 @@ const LOGGED: [Method; 13] = [
     Method::Campaign,
     Method::Proclaim,
     Method::Resign,
+    parcel::LEAVE,
+    parcel::JOIN,
 ];
 /// The grant and the method of a command.
 const HEAD_BYTES: usize = 9;
@@ -48,6 +51,16 @@ pub(crate) const LATEST: u64 = u64::MAX;
 const SKIPPED_MAX: u64 = 1 << 52;
 /// Maximum work of a request that is executed at once, in visits of a key. No heartbeat is sent meanwhile.
 pub(crate) const WORK_MAX: usize = 100_000;
+
+/// The number of a method in the log.
+fn number_of(method: Method) -> u8 {
+    LOGGED.iter().position(|it| *it == method).expect("the method writes") as u8
+}
+
+/// Whether the cluster has the longer keys and values, and the larger leases, of version 12.
+pub(crate) fn has_wide_limits(machine: &KvMachine) -> bool {
+    machine.settings().version >= kv::machine::APPLICATIONS_VERSION
+}
 
 /// A write, as the log has it.
 #[derive(Clone, Copy)]
@@ -64,11 +77,10 @@ impl<'a> Command<'a> {
     /// Encodes the command.
     pub(crate) fn draft(self) -> Draft {
         let Command { grant, method, request } = self;
-        let number = LOGGED.iter().position(|it| *it == method).expect("the method writes");
         Draft::new(HEAD_BYTES + request.len(), |bytes| {
             let mut writer = Writer::new(bytes);
             grant.write(&mut writer);
-            writer.u8(number as u8).bytes(request);
+            writer.u8(number_of(method)).bytes(request);
         })
     }
 
@@ -147,7 +159,13 @@ fn run(machine: &mut KvMachine, command: &[u8], out: &mut Vec<u8>) -> Result<(),
         &policy.caller(grant.login).filter(|_| policy.honours(grant)).ok_or(Error::OldRights)?;
     match method {
         Method::Put | Method::DeleteRange | Method::Txn => {
-            txn::run(machine, caller, &Operation::decode(method, request)?, out).map(drop)
+            operate(machine, caller, method, request, out)
+        }
+        parcel::LEAVE | parcel::JOIN if !has_wide_limits(machine) => Err(Error::Unsupported),
+        parcel::LEAVE => parcel::leave(machine, request, out),
+        parcel::JOIN => {
+            let (method, request) = parcel::join(machine, request)?;
+            operate(machine, caller, method, &request, out)
         }
         Method::Compact => compact(machine, &Fields::of(request)),
         Method::LeaseGrant => lease::grant(machine, &Fields::of(request), out),
@@ -156,6 +174,21 @@ fn run(machine: &mut KvMachine, command: &[u8], out: &mut Vec<u8>) -> Result<(),
         Method::Lock | Method::Campaign => queue::join(machine, caller, &Fields::of(request), out),
         _ => queue::change(machine, caller, method, &Fields::of(request)),
     }
+}
+
+/// Executes a request of the service KV.
+fn operate(
+    machine: &mut KvMachine,
+    caller: &Caller,
+    method: Method,
+    request: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let operation = Operation::decode(method, request)?;
+    if !has_wide_limits(machine) {
+        operation.check_short()?;
+    }
+    txn::run(machine, caller, &operation, out).map(drop)
 }
 
 /// Drops old revisions. The history may already have dropped more by itself; that is no error, because

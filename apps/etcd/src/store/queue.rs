@@ -124,8 +124,9 @@ fn put(
     value: &[u8],
     lease: u64,
 ) -> Result<(), Error> {
-    txn::run(machine, caller, &Operation::Put(Put::new(key, value, lease)?), &mut Vec::new())
-        .map(drop)
+    let put = Put::new(key, value, lease)?;
+    put.check_short()?;
+    txn::run(machine, caller, &Operation::Put(put), &mut Vec::new()).map(drop)
 }
 
 /// The key that `Unlock`, `Proclaim` or `Resign` changes.

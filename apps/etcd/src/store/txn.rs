@@ -5,18 +5,18 @@ use alloc::vec::Vec;
 use acl::Caller;
 use base::limits;
 use etcdapi::{delete_range_response, put_response, response_header, response_op, txn_response};
-use keyspace::{CELL_BYTES, CellId, ENTRY_CELLS_MAX, Keys, Part};
+use keyspace::{CELL_BYTES, CellId, ENTRY_CELLS_MAX, Keys, LARGE_ENTRY_CELLS, Part};
 use kv::KvMachine;
 use protobuf::Encoder;
 
-use super::WORK_MAX;
 use super::lease::{self, KeyCheck};
+use super::{WORK_MAX, has_wide_limits};
 use crate::encode::{HEADER, Pair, nested, numbers};
 use crate::error::Error;
 use crate::request::{Compare, Operation, Put, Range, Target};
 use crate::rights;
 
-/// Maximum number of keys that a request deletes.
+/// Maximum number of keys that a request deletes at once.
 const DELETIONS_MAX: usize = 30_000;
 /// If [`guess_bytes`] would have to visit more keys, it assumes the longest response.
 const GUESS_WORK_MAX: usize = 256;
@@ -31,12 +31,23 @@ struct PlannedPut<'a> {
     cells: usize,
 }
 
+/// A deletion that is carried out in steps, after the other operations.
+struct Postponed<'a> {
+    keys: Keys<'a>,
+    count: usize,
+    /// Its position in [`Plan::outcomes`].
+    position: usize,
+}
+
 /// What an operation will do and need.
 #[derive(Default)]
 struct Plan<'a> {
-    /// Whether the compares hold, for each transaction in the order of execution.
+    /// In the order of execution: for each transaction whether its compares hold, and for each deletion
+    /// whether it is postponed.
     outcomes: Vec<bool>,
     puts: Vec<PlannedPut<'a>>,
+    postponed: Vec<Postponed<'a>>,
+    /// The number of keys that are deleted at once.
     deletions: usize,
     new_cells: usize,
     freed_cells: usize,
@@ -64,7 +75,9 @@ pub(crate) fn run(
         return Err(error);
     }
     Error::ResponseTooLarge.unless(plan.response_bytes <= limits::KV_REPLY_MAX_BYTES)?;
-    Error::TooLarge.unless(plan.new_cells <= ENTRY_CELLS_MAX)?;
+    let cells_max = if has_wide_limits(machine) { LARGE_ENTRY_CELLS } else { ENTRY_CELLS_MAX };
+    Error::TooLarge.unless(plan.new_cells <= cells_max)?;
+    Error::NoSpace.unless(plan.new_cells <= machine.entry_cells_max())?;
     Error::NoSpace.unless(plan.new_cells <= plan.freed_cells + machine.spare_cells())?;
     // A short request can copy a long value.
     machine.spend_on_keys(plan.new_cells / CELLS_PER_WORK);
@@ -108,15 +121,17 @@ impl<'a> Plan<'a> {
         operation: &Operation<'a>,
     ) -> Result<(), Error> {
         match operation {
-            Operation::Range(range) => self.add_range(machine, range),
-            Operation::Put(put) => self.add_put(machine, caller, put),
+            Operation::Range(range) => {
+                self.bring_forward(range.keys)?;
+                self.add_range(machine, range)
+            }
+            Operation::Put(put) => {
+                self.bring_forward(Keys::One(put.key))?;
+                self.add_put(machine, caller, put)
+            }
             &Operation::Delete { keys, wants_previous } => {
-                self.deletions += machine.keyspace().count_present(keys);
-                Error::TooManyDeletions.unless(self.deletions <= DELETIONS_MAX)?;
-                if wants_previous {
-                    machine.keyspace().present(keys).for_each(|item| self.add_pair(machine, item));
-                }
-                Ok(())
+                self.bring_forward(keys)?;
+                self.add_delete(machine, keys, wants_previous)
             }
             Operation::Txn { compares, success, failure } => {
                 let mut holds = true;
@@ -128,6 +143,45 @@ impl<'a> Plan<'a> {
                 branch.iter().try_for_each(|it| self.add(machine, caller, it))
             }
         }
+    }
+
+    fn add_delete(
+        &mut self,
+        machine: &KvMachine,
+        keys: Keys<'a>,
+        wants_previous: bool,
+    ) -> Result<(), Error> {
+        let count = machine.keyspace().count_present(keys);
+        // Steps must not meet a key of the same revision.
+        let is_postponed = matches!(keys, Keys::Range(..))
+            && machine.needs_steps(self.deletions + count)
+            && !self.puts.iter().any(|put| keys.overlap(Keys::One(put.key)));
+        if is_postponed {
+            self.postponed.push(Postponed { keys, count, position: self.outcomes.len() });
+        } else {
+            self.deletions += count;
+        }
+        self.outcomes.push(is_postponed);
+        Error::TooManyDeletions.unless(self.deletions <= DELETIONS_MAX)?;
+        if wants_previous {
+            for item in machine.keyspace().present(keys) {
+                self.add_pair(machine, item);
+                let is_short = self.response_bytes <= limits::KV_REPLY_MAX_BYTES;
+                Error::ResponseTooLarge.unless(is_short || !is_postponed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A later operation uses these keys, so the deletions that concern them cannot be postponed.
+    fn bring_forward(&mut self, keys: Keys<'_>) -> Result<(), Error> {
+        for Postponed { count, position, .. } in
+            self.postponed.extract_if(.., |it| it.keys.overlap(keys))
+        {
+            self.outcomes[position] = false;
+            self.deletions += count;
+        }
+        Error::TooManyDeletions.unless(self.deletions <= DELETIONS_MAX)
     }
 
     fn add_pair(&mut self, machine: &KvMachine, item: CellId) {
@@ -193,8 +247,15 @@ impl<'a> Plan<'a> {
         let id = put.lease.filter(|id| before.is_none_or(|it| cells.lease(it) != *id)).unwrap_or(0);
         if id != 0 {
             let lease = keyspace.lease(id).ok_or(Error::LeaseNotFound)?;
-            let added = self.puts.iter().filter(|it| it.new_lease == id).count();
-            Error::LeaseFull.unless(lease.keys + added < keyspace::LEASE_KEYS_MAX)?;
+            let joining = self.puts.iter().filter(|it| it.new_lease == id).map(|it| it.key);
+            let added = joining.clone().count();
+            if lease.keys + added >= lease::LEASE_KEYS_MAX {
+                // The user must still be able to renew the lease.
+                let keys = Vec::from_iter(joining.chain([put.key]));
+                let may_grow =
+                    lease::has_right_to_prefix(machine, caller, lease, &keys, rights::to_put);
+                Error::LeaseFull.unless(may_grow)?;
+            }
             if added == 0 {
                 let KeyCheck { work, verdict } =
                     lease::check_keys(machine, caller, lease, rights::to_put);
@@ -229,7 +290,9 @@ fn execute(
     match operation {
         Operation::Range(range) => range.write(machine, &range.select(machine), out),
         Operation::Put(put) => execute_put(machine, put, out),
-        &Operation::Delete { keys, wants_previous } => delete(machine, keys, wants_previous, out),
+        &Operation::Delete { keys, wants_previous } => {
+            delete(machine, keys, wants_previous, outcomes.next() == Some(&true), out);
+        }
         Operation::Txn { success, failure, .. } => {
             let holds = outcomes.next() == Some(&true);
             numbers(out, &[(txn_response::SUCCEEDED, holds.into())]);
@@ -263,13 +326,25 @@ fn execute_put(machine: &mut KvMachine, put: &Put<'_>, out: &mut Vec<u8>) {
     machine.put_leased(put.key, value.unwrap_or(Part::Zeros(0)), lease.unwrap_or(0));
 }
 
-fn delete(machine: &mut KvMachine, keys: Keys<'_>, wants_previous: bool, out: &mut Vec<u8>) {
-    let items = Vec::from_iter(machine.keyspace().present(keys));
-    numbers(out, &[(delete_range_response::DELETED, items.len() as u64)]);
-    for item in items {
-        if wants_previous {
-            Pair::of(machine, item).write(machine, delete_range_response::PREV_KVS, out);
-        }
-        machine.delete_item(item);
+fn delete(
+    machine: &mut KvMachine,
+    keys: Keys<'_>,
+    wants_previous: bool,
+    is_postponed: bool,
+    out: &mut Vec<u8>,
+) {
+    let keyspace = machine.keyspace();
+    let items = match is_postponed && !wants_previous {
+        true => Vec::new(),
+        false => Vec::from_iter(keyspace.present(keys)),
+    };
+    let count = if is_postponed { keyspace.count_present(keys) } else { items.len() };
+    numbers(out, &[(delete_range_response::DELETED, count as u64)]);
+    for item in items.iter().filter(|_| wants_previous) {
+        Pair::of(machine, *item).write(machine, delete_range_response::PREV_KVS, out);
+    }
+    match keys {
+        Keys::Range(start, end) if is_postponed => machine.delete_range(start, end),
+        _ => items.into_iter().for_each(|item| machine.delete_item(item)),
     }
 }

@@ -1,7 +1,9 @@
 //! The server with a store and a fake log. Messages are JSON in which bytes and numbers stand for themselves.
 
 mod client;
+mod deleting;
 mod health;
+mod large;
 mod limits;
 mod locks;
 mod maintenance;

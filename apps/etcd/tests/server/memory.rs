@@ -69,6 +69,23 @@ fn the_history_compacts_itself_by_size_and_by_number() {
 }
 
 #[test]
+fn the_history_lasts_while_there_is_room() {
+    for (mut node, updates) in [(Node::new(), 7), (Node::wide(), 22)] {
+        node.fill(0..1, 500_000, 0);
+        let first = json!({"key": key(0), "revision": node.revision(), "keys_only": true});
+        (0..updates).for_each(|_| node.fill(0..1, 500_000, 0));
+        node.install_snapshot();
+        node.check(Range, first.clone(), json!({"count": 1}));
+        node.fill(0..1, 500_000, 0);
+        node.check(Range, first, "compacted");
+        // It gives way to data.
+        (1..13).for_each(|it| node.fill(it..it + 1, MIB, 0));
+        node.put("a", &text(MIB));
+        assert!(node.replica.keyspace().history_cells() * 64 <= 2 * MIB);
+    }
+}
+
+#[test]
 fn clients_take_turns_with_long_responses() {
     let swap = json!({"key": key(0), "ignore_value": true, "prev_kv": true});
     for (method, request) in [

@@ -57,6 +57,8 @@ pub struct Node {
     /// Whether the node applies committed entries. The replica always does.
     pub applies: bool,
     pub confirms: bool,
+    /// Whether the node frees memory and goes on deleting by itself.
+    pub reclaims: bool,
     reads: Vec<u64>,
     pub clients: Vec<Client>,
     redis: Option<kv::Connection>,
@@ -81,12 +83,24 @@ pub fn apply(machine: &mut KvMachine, entry: &Bytes) {
     } else if let Outcome::Executed(answer) = machine.apply(index, payload).outcome {
         machine.release(answer);
     }
+    while machine.is_deleting() {
+        machine.reclaim();
+    }
 }
 
 impl Node {
     /// A node whose keys are ordered.
     pub fn new() -> Node {
-        let mut node = Node::with_version(etcd::VERSION);
+        Node::ordered(etcd::VERSION)
+    }
+
+    /// Like [`Node::new`], with the limits of version 12.
+    pub fn wide() -> Node {
+        Node::ordered(kv::machine::APPLICATIONS_VERSION)
+    }
+
+    fn ordered(version: u32) -> Node {
+        let mut node = Node::with_version(version);
         node.check(etcdapi::Method::Range, json!({"key": "a"}), json!({"header": {"revision": 1}}));
         node
     }
@@ -115,6 +129,7 @@ impl Node {
             commits: true,
             applies: true,
             confirms: true,
+            reclaims: true,
             reads: Vec::new(),
             clients: Vec::new(),
             redis: None,
@@ -174,6 +189,11 @@ impl Node {
         self.entry(|machine| {
             numbers.clone().for_each(|it| machine.put_leased(key(it).as_bytes(), value, lease))
         });
+    }
+
+    /// Loses the proposals that are not committed and come before position `end`.
+    pub fn drop_proposals(&mut self, end: usize) {
+        self.log.drain(self.committed..end);
     }
 
     pub fn revision(&self) -> u64 {
@@ -268,7 +288,9 @@ impl Node {
                 _ => {}
             }
         }
-        while let Some(entry) = self.log.get(self.committed).filter(|_| self.commits) {
+        while let Some(entry) = self.log.get(self.committed).filter(|_| self.commits)
+            && !self.kv.machine().is_deleting()
+        {
             self.committed += 1;
             apply(&mut self.replica, entry);
             let index = self.replica.applied();
@@ -279,7 +301,11 @@ impl Node {
                 (false, _) => {}
             }
         }
-        while self.kv.reclaim() {}
+        let was_deleting = self.reclaims && self.kv.machine().is_deleting();
+        while self.reclaims && self.kv.reclaim() {}
+        if was_deleting {
+            self.kv.service.advance(&mut self.kv.coordinator, now);
+        }
         let read = self.reads.pop_if(|_| self.confirms);
         if let Some(context) = read {
             self.kv.handle_read_ready(context, self.replica.applied(), now);
@@ -293,7 +319,7 @@ impl Node {
                 now,
             );
         }
-        self.committed > before || read.is_some()
+        self.committed > before || read.is_some() || was_deleting
     }
 }
 

@@ -66,6 +66,22 @@ fn a_user_stays_within_the_prefixes() {
 }
 
 #[test]
+fn the_keys_of_a_large_lease_must_share_a_prefix_of_the_user() {
+    let mut node = Node::wide();
+    node.grant(1, 60);
+    node.fill(0..10_000, 0, 1);
+    log_in(&mut node, "password");
+    node.check(Put, json!({"key": "w", "lease": 1}), "at most 10000");
+    node.ok(Put, json!({"key": "k", "lease": 1}));
+    node.check(LeaseKeepAlive, json!({"ID": 1}), json!({"TTL": 60}));
+    node.entry(|machine| machine.put_leased(b"z", keyspace::Part::Zeros(0), 1));
+    node.check(LeaseRevoke, json!({"ID": 1}), DENIED);
+    node.entry(|machine| machine.put_leased(b"z", keyspace::Part::Zeros(0), 0));
+    node.ok(LeaseRevoke, json!({"ID": 1}));
+    assert_eq!(node.replica.len(), 1);
+}
+
+#[test]
 fn open_calls_gain_and_lose_rights() {
     let mut node = Node::new();
     log_in(&mut node, "password");

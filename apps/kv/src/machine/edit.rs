@@ -52,6 +52,9 @@ impl KvMachine {
         let Some(item) = self.visible(key) else {
             return Reply::Nil.into();
         };
+        if !self.can_copy(item) {
+            return OUT_OF_MEMORY.into();
+        }
         let value = self.pin(item);
         if expiry != Expiry::Never || self.deadline_of(Some(item)) != NEVER {
             self.set_deadline(item, self.deadline_after(expiry, Some(item)));
@@ -73,7 +76,8 @@ impl KvMachine {
             return Reply::Integer(0);
         }
         if from != to {
-            if !self.has_room_without(removes.then_some(item), &[(to, self.length(item))]) {
+            let removed = removes.then_some(item);
+            if !self.has_room_without(removed, &[(to, self.length(item))]) || !self.can_copy(item) {
                 return OUT_OF_MEMORY;
             }
             // For Redis, the key is new even if it replaces another one.
@@ -106,7 +110,7 @@ impl KvMachine {
         let before = item.map_or(0, |item| self.length(item));
         let end = offset + bytes.len();
         let length = before.max(end);
-        if !self.has_room(&[(key, length)]) {
+        if !self.has_room(&[(key, length)]) || item.is_some_and(|it| !self.can_copy(it)) {
             return OUT_OF_MEMORY;
         }
         let part = |start: usize, end: usize| match item {

@@ -77,7 +77,10 @@ pub const EVENTS: [Notification; Event::Del as usize + 1] = [
     Notification { class: b'g', name: "del" },
 ];
 
-/// The events of one log entry. They take little more memory than the keys in that entry.
+/// A short entry can delete many keys. Beyond so many bytes of them, it counts as a flush.
+const KEYS_MAX_BYTES: usize = 2 << 20;
+
+/// The events of one log entry.
 #[derive(Clone, Debug, Default)]
 pub struct Events {
     /// The keys, concatenated.
@@ -116,6 +119,7 @@ impl Events {
             {
                 last.bits |= bit
             }
+            Some(_) if self.keys.len() + key.len() > KEYS_MAX_BYTES => self.is_flushed = true,
             Some(_) | None => {
                 self.keys.extend_from_slice(key);
                 self.marks.push(Mark { key_bytes: length, bits: bit });

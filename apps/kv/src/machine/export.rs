@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use base::limits;
 use keyspace::Kind;
 
 use super::KvMachine;
@@ -15,14 +16,16 @@ impl KvMachine {
     }
 
     /// For each of the [items](Self::items), the commands with which a client can check it. An error means
-    /// that a collection is malformed.
+    /// that a collection is malformed. Keys that are too long for a command are left out.
     pub fn readings(&self) -> impl Iterator<Item = Result<Vec<Reading>, CommandError>> {
-        self.typed_items().map(|(kind, key, value)| readings(kind, &key.into(), value.into()))
+        self.typed_items()
+            .filter(|(_, key, _)| key.len() <= limits::KEY_MAX_BYTES)
+            .map(|(kind, key, value)| readings(kind, &key.into(), value.into()))
     }
 
     fn typed_items(&self) -> impl Iterator<Item = (Kind, Vec<u8>, Vec<u8>)> {
         let cells = self.keyspace.cells();
-        let items = self.keyspace.table().used().flat_map(|bucket| self.keyspace.items(bucket));
+        let items = self.keyspace.table().used().flat_map(|bucket| self.keyspace.all_items(bucket));
         items.map(|item| {
             let [key, value] =
                 [cells.key(item), cells.value(item)].map(|it| it.collect::<Vec<_>>().concat());

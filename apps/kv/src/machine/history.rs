@@ -23,7 +23,8 @@ pub struct History {
     /// The entry that enabled versions; no key has a lower one. Snapshots of the first release contain no
     /// versions, so nodes disagree on earlier ones.
     pub(super) since: LogIndex,
-    /// By how much versions are ahead of the indexes of their entries: see [`KvMachine::compact`].
+    /// By how much versions are ahead of the indexes of their entries: see [`KvMachine::compact`]. The
+    /// expiry of a large lease adds one.
     pub(super) lead: u64,
     /// The entry that last removed all keys.
     flushed: LogIndex,

@@ -1,6 +1,7 @@
 //! Lends memory of the store to others.
 
-use keyspace::{CELL_BYTES, Keyspace};
+use base::limits;
+use keyspace::{CELL_BYTES, CellId, Keyspace, LARGE_ENTRY_CELLS};
 
 use super::{APPLICATIONS_VERSION, KvMachine};
 
@@ -28,6 +29,12 @@ impl KvMachine {
     /// the same on all nodes, and [`can_apply`](Self::can_apply) has made sure that they are available.
     pub fn entry_cells_max(&self) -> usize {
         self.keyspace.entry_cells_max()
+    }
+
+    /// Whether the current entry may write an item again, under any key that a command can name. That is only
+    /// in doubt for the long values of etcd's clients.
+    pub(super) fn can_copy(&self, item: CellId) -> bool {
+        self.keyspace.item_cells(limits::KEY_MAX_BYTES, self.length(item)) <= self.entry_cells_max()
     }
 
     /// Maximum number of cells for the data.
@@ -59,10 +66,12 @@ impl KvMachine {
         self.keyspace.cells().owes()
     }
 
-    /// Whether the next part of a snapshot has to wait for memory that is lent.
+    /// Whether the next entry, or the next part of a snapshot, has to wait for memory that is lent.
     pub fn is_short_by_lending(&self) -> bool {
         let cells = self.keyspace.cells();
-        cells.is_reduced() && cells.available() < self.keyspace.cells_needed()
+        let needed =
+            if self.restore.is_some() { LARGE_ENTRY_CELLS } else { self.keyspace.cells_needed() };
+        cells.is_reduced() && cells.available() < needed
     }
 
     /// Whether lent memory is not returned because replies need values that are stored there.

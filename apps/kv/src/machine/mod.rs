@@ -19,6 +19,7 @@
 mod answer;
 mod bits;
 mod capacity;
+mod deleting;
 mod edit;
 mod events;
 mod export;
@@ -153,6 +154,9 @@ pub struct Counters {
 pub struct KvMachine {
     /// The index of the last applied entry.
     applied: LogIndex,
+    /// The index of the last entry that has had its whole effect: `applied`, unless there are `deletions`.
+    completed: LogIndex,
+    deletions: Vec<deleting::Deletion>,
     settings: Settings,
     /// A further limit for the data, in cells.
     ceiling: usize,
@@ -201,6 +205,8 @@ impl KvMachine {
     pub fn with_memory(bytes: usize) -> Result<KvMachine, TryReserveError> {
         Ok(KvMachine {
             applied: LogIndex(0),
+            completed: LogIndex(0),
+            deletions: Vec::new(),
             settings: Settings::default(),
             ceiling: usize::MAX,
             policy: Arc::default(),
@@ -240,9 +246,9 @@ impl KvMachine {
     }
 
     /// Whether the next entry may be applied now. If not, memory is about to be freed by [`Self::reclaim`],
-    /// by the snapshot in progress, or by sending replies; or a restore is in progress.
+    /// by the snapshot in progress, or by sending replies; or a restore or a deletion is in progress.
     pub fn can_apply(&self) -> bool {
-        self.keyspace.has_room_for_entry() && self.restore.is_none()
+        self.keyspace.has_room_for_entry() && self.restore.is_none() && !self.is_deleting()
     }
 
     /// Returns an error if no further entry can be applied, whatever memory is freed, because the data has
@@ -258,11 +264,15 @@ impl KvMachine {
     /// Whether [`reclaim`](Self::reclaim) can free memory.
     #[inline(always)]
     pub fn can_reclaim(&self) -> bool {
-        self.keyspace.can_reclaim() || self.keyspace.has_loan_to_settle()
+        self.keyspace.can_reclaim() || self.keyspace.has_loan_to_settle() || self.can_delete_more()
     }
 
-    /// Frees some memory that is no longer needed, with a bounded amount of work.
+    /// Frees some memory that is no longer needed, and goes on [deleting](Self::is_deleting), with a bounded
+    /// amount of work.
     pub fn reclaim(&mut self) {
+        if self.can_delete_more() {
+            self.delete_more();
+        }
         self.keyspace.reclaim(RECLAIM_ITEMS);
         if self.keyspace.has_loan_to_settle() {
             self.keyspace.settle_loan();
@@ -340,6 +350,9 @@ impl KvMachine {
         while removed < limits::KV_EXPIRED_PER_ENTRY_MAX
             && let Some(item) = self.keyspace.first_expired(self.clock_ms())
         {
+            if self.is_large_lease(item) {
+                return self.expire_in_steps(item);
+            }
             let keys = self.remove_key_or_lease(item, Event::Expired);
             self.counters.expired += keys as u64;
             removed += keys.max(1);
@@ -367,6 +380,7 @@ impl KvMachine {
     pub fn skip(&mut self, index: LogIndex) {
         assert!(index > self.applied, "entry {index} is applied after {}", self.applied);
         self.applied = index;
+        self.completed = index;
         self.keyspace.begin_entry(self.entry_version());
     }
 
@@ -426,9 +440,9 @@ impl KvMachine {
         &self.sessions
     }
 
-    /// The index of the last applied entry.
+    /// The index of the last entry that is applied, and not still [deleting](Self::is_deleting).
     pub fn applied(&self) -> LogIndex {
-        self.applied
+        self.completed
     }
 
     /// The time of the cluster's clock in milliseconds: the maximum of all entries so far.

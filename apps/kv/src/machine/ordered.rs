@@ -1,6 +1,8 @@
 //! The store as an ordered key space with revisions and leases, for state machines that
 //! [execute](super::Decision::Execute) their commands on it. Redis clients are told of these writes too.
 
+use alloc::vec::Vec;
+
 use base::LogIndex;
 use keyspace::{CellId, Keyspace, Kind, Part, Properties};
 
@@ -66,10 +68,23 @@ impl KvMachine {
         self.keyspace.put_lease(id, ttl, self.clock_ms().saturating_add(ttl.saturating_mul(1000)));
     }
 
-    /// Deletes a key, or a lease with its keys.
+    /// Stores a parcel that lasts `ttl` seconds, and returns its ID. An entry may store only one. The caller
+    /// has checked the limits.
+    pub fn put_parcel(&mut self, bytes: &[u8], ttl: u64) -> u64 {
+        let id = self.entry_version().0;
+        self.spend_on_bytes(bytes.len());
+        self.keyspace.put_parcel(id, bytes, self.clock_ms().saturating_add(ttl * 1000));
+        id
+    }
+
+    /// Deletes a key, a parcel, or a lease with its keys. Many keys are deleted [in steps](Self::is_deleting).
     pub fn delete_item(&mut self, item: CellId) {
         self.spend_on_keys(1);
-        self.remove_key_or_lease(item, Event::Del);
+        if self.is_large_lease(item) {
+            self.revoke_in_steps(item);
+        } else {
+            self.remove_key_or_lease(item, Event::Del);
+        }
     }
 
     /// Removes a key, or a lease with its keys. Returns the number of keys that are gone.
@@ -78,7 +93,7 @@ impl KvMachine {
             self.remove(item, event);
             return 1;
         }
-        let keys = self.keyspace.keys_of_lease(item);
+        let keys = Vec::from_iter(self.keyspace.keys_of_lease(item));
         self.spend_on_keys(keys.len());
         for key in &keys {
             self.remove(*key, event);

@@ -27,10 +27,10 @@ use super::{KvMachine, Restored};
 
 /// Maximum length of a record, which is that of an item. The value of an item is processed in parts. Its
 /// header and key, and all other records, are buffered until they are complete.
-const RECORD_MAX_BYTES: usize = limits::VALUE_MAX_BYTES + limits::KEY_MAX_BYTES + 64;
+const RECORD_MAX_BYTES: usize = limits::STORED_VALUE_MAX_BYTES + limits::STORED_KEY_MAX_BYTES + 64;
 const WHOLE_RECORD_MAX_BYTES: usize =
     limits::KV_SESSION_REPLIES_MAX_BYTES + 16 * limits::KV_WRITES_IN_FLIGHT_MAX + 64;
-const _: () = assert!(WHOLE_RECORD_MAX_BYTES >= limits::KEY_MAX_BYTES + 64);
+const _: () = assert!(WHOLE_RECORD_MAX_BYTES >= limits::STORED_KEY_MAX_BYTES + 64);
 const _: () = assert!(WHOLE_RECORD_MAX_BYTES >= limits::CONFIGURATION_MAX_BYTES + 64);
 /// Maximum size of the states of all other state machines together.
 const STATES_MAX_BYTES: usize = limits::SERVICES_MAX * limits::SERVICE_STATE_MAX_BYTES;
@@ -318,9 +318,9 @@ impl Restore {
         let modified = if is_old { self.applied } else { reader.log_index()? };
         let key_bytes = reader.u32()? as usize;
         let value_bytes = length.checked_sub(head.len() + key_bytes);
-        let value_bytes = value_bytes.filter(|bytes| *bytes <= limits::VALUE_MAX_BYTES);
+        let value_bytes = value_bytes.filter(|bytes| *bytes <= limits::STORED_VALUE_MAX_BYTES);
         let value_bytes = value_bytes.ok_or(RestoreError::Malformed)?;
-        if key_bytes > limits::KEY_MAX_BYTES || modified > self.last_version() {
+        if key_bytes > limits::STORED_KEY_MAX_BYTES || modified > self.last_version() {
             return Err(RestoreError::Malformed);
         }
         let Ok(key) = reader.bytes(key_bytes) else { return Ok(None) };
@@ -399,6 +399,7 @@ impl KvMachine {
     pub fn begin_restore(&mut self) {
         self.abandon_snapshot();
         self.keyspace.reset();
+        self.deletions.clear();
         self.sessions.clear();
         self.restore = Some(Restore::default());
     }
@@ -454,6 +455,7 @@ impl KvMachine {
         let restore = self.restore.as_mut().expect("a snapshot was begun");
         let (applied, _) = restore.finish()?;
         self.applied = applied;
+        self.completed = applied;
         self.settings = restore.settings;
         self.history = core::mem::take(&mut restore.history);
         self.history.lead = restore.lead;

@@ -124,9 +124,11 @@ impl KvMachine {
     /// the caller. `states` are those of other state machines, which must have applied the same entries.
     ///
     /// # Panics
-    /// If `states` is not empty, although the cluster has not agreed on a format for them.
+    /// If `states` is not empty, although the cluster has not agreed on a format for them. If the last entry
+    /// is still [deleting](Self::is_deleting).
     #[inline(never)]
     pub fn begin_snapshot(&mut self, configuration: &[u8], states: &States) -> LogIndex {
+        assert!(!self.is_deleting(), "a snapshot has whole entries");
         let is_first_release = self.settings.version == 0;
         assert!(
             !is_first_release || states.is_empty(),

@@ -376,6 +376,9 @@ impl KvMachine {
         if !holds {
             return Reply::Integer(0);
         }
+        if deadline_ms > self.clock_ms() && !self.can_copy(item) {
+            return OUT_OF_MEMORY;
+        }
         self.set_deadline(item, deadline_ms);
         Reply::Integer(1)
     }
@@ -393,6 +396,9 @@ impl KvMachine {
     fn persist(&mut self, key: &Bytes) -> Reply {
         match self.visible(key) {
             Some(item) if self.deadline_of(Some(item)) != NEVER => {
+                if !self.can_copy(item) {
+                    return OUT_OF_MEMORY;
+                }
                 self.set_deadline(item, NEVER);
                 Reply::Integer(1)
             }

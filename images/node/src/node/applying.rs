@@ -69,7 +69,11 @@ impl Node {
 
     /// Does a bounded amount of work on the state.
     pub(super) fn advance_state(&mut self, now: Instant) {
+        let was_deleting = self.state.machine().is_deleting();
         let can_reclaim = self.state.reclaim();
+        if was_deleting {
+            self.follow_deletion(now);
+        }
         // The memory of the previous state is freed first.
         if !can_reclaim
             && self.can_restore()
@@ -82,6 +86,16 @@ impl Node {
         }
         self.apply(now);
         self.follow_loan(now);
+    }
+
+    /// The store has deleted some more keys of its last entry. After the last of them, reads go on.
+    #[cold]
+    fn follow_deletion(&mut self, now: Instant) {
+        self.note_backlog(now);
+        if let Some(Serving { kv, coordinator }) = self.state.serving_mut() {
+            kv.advance(coordinator, now);
+        }
+        self.has_moved = true;
     }
 
     /// Whether committed data needs memory that is lent. The cluster has then moved the replicas that use the
@@ -276,9 +290,9 @@ impl Node {
     }
 
     /// Whether the state contains everything up to the last applied entry. It does not while a command that
-    /// spans several entries is incomplete.
+    /// spans several entries is incomplete, or while the store deletes keys in steps.
     pub(super) fn is_state_whole(&self) -> bool {
-        self.incoming.assembler.is_idle()
+        self.incoming.assembler.is_idle() && !self.state.machine().is_deleting()
     }
 }
 

@@ -53,7 +53,7 @@ impl Node {
             damage: raft.damage_status(),
             lacks_memory: match machine.is_restoring() {
                 true => machine.is_short_by_lending(),
-                false => !machine.can_apply(),
+                false => !machine.can_apply() && !machine.is_deleting(),
             },
             is_taking_snapshot: snapshots.is_taking(),
             snapshots_abandoned: snapshots.counts().abandoned,

@@ -2,11 +2,11 @@
 //!
 //! It is read once and kept in memory, because etcd may compact the revision before a long copy ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES};
-use keyspace::{CELL_BYTES, LEASE_CELLS, LEASE_KEYS_MAX, item_cells};
+use base::limits::{KEY_MAX_BYTES, STORED_KEY_MAX_BYTES, STORED_VALUE_MAX_BYTES, VALUE_MAX_BYTES};
+use keyspace::{CELL_BYTES, LEASE_CELLS, item_cells};
 use serde_json::{Value, json};
 
 use super::gateway::{self, Census, Gateway, Item, OUT_OF_RANGE, Scan, encode};
@@ -16,6 +16,9 @@ use super::report::{Meter, Problem, Report};
 const BATCH_KEYS_MAX: usize = 128;
 /// Other clients of the cluster wait behind a batch.
 const BATCH_BYTES: usize = 128 << 10;
+
+/// Maximum number of keys of a lease before format version 12.
+pub(super) const OLD_LEASE_KEYS_MAX: usize = 10_000;
 
 /// The memory that a lease takes in a node.
 pub(super) const LEASE_COST: u64 = (LEASE_CELLS * CELL_BYTES) as u64;
@@ -64,10 +67,10 @@ impl Contents {
             meter.add(1);
             report.keys += 1;
             report.needed_bytes += cost(&item);
-            if item.key.len() > KEY_MAX_BYTES {
-                report.note(Problem::LongKeys, &item.key);
-            } else if item.value_bytes() > VALUE_MAX_BYTES {
-                report.note(Problem::LargeValues, &item.key);
+            if item.key.len() > STORED_KEY_MAX_BYTES {
+                report.note_size(Problem::LongKeys, &item.key, item.key.len());
+            } else if item.value_bytes() > STORED_VALUE_MAX_BYTES {
+                report.note_size(Problem::LargeValues, &item.key, item.value_bytes());
             } else if report.needed_bytes <= bytes_max {
                 items.push(item);
             }
@@ -83,15 +86,10 @@ impl Contents {
     /// Reads the leases, which have no revisions, and drops the keys of those that have ended since.
     pub(super) fn read_leases(&mut self, source: &dyn Gateway, report: &mut Report) -> Result<()> {
         let listed = if self.prefix.is_empty() { source.leases()? } else { Vec::new() };
-        let mut counts = BTreeMap::from_iter(listed.into_iter().map(|id| (id, 0)));
-        for item in self.items.iter().filter(|it| it.lease != 0) {
-            *counts.entry(item.lease).or_default() += 1;
-        }
-        let mut meter = Meter::new("leases read", counts.len());
-        for (id, keys) in counts {
-            if keys > LEASE_KEYS_MAX {
-                report.note_lease(Problem::LargeLeases, id);
-            }
+        let used = self.items.iter().map(|it| it.lease).filter(|id| *id != 0);
+        let ids = BTreeSet::from_iter(listed.into_iter().chain(used));
+        let mut meter = Meter::new("leases read", ids.len());
+        for id in ids {
             self.leases.extend(source.granted_s(id)?.map(|seconds| (id, seconds)));
             meter.add(1);
         }
@@ -100,6 +98,29 @@ impl Contents {
         report.keys -= report.expired;
         report.leases = self.leases.len();
         Ok(())
+    }
+
+    /// Reports what a cluster cannot take before format version 12.
+    pub(super) fn check_old_limits(&self, report: &mut Report) {
+        let mut counts = BTreeMap::<i64, usize>::new();
+        for item in &self.items {
+            if item.key.len() > KEY_MAX_BYTES {
+                report.note_size(Problem::LongKeys, &item.key, item.key.len());
+            } else if item.value_bytes() > VALUE_MAX_BYTES {
+                report.note_size(Problem::LargeValues, &item.key, item.value_bytes());
+            }
+            *counts.entry(item.lease).or_default() += usize::from(item.lease != 0);
+        }
+        for (id, _) in counts.into_iter().filter(|(_, keys)| *keys > OLD_LEASE_KEYS_MAX) {
+            report.note_lease(Problem::LargeLeases, id);
+        }
+    }
+
+    /// Whether a cluster needs format version 12 for these keys.
+    pub(super) fn exceeds_old_limits(&self) -> bool {
+        let mut report = Report::default();
+        self.check_old_limits(&mut report);
+        !report.problems.is_empty()
     }
 
     /// Compares values and leases; or revisions, if the scan has no values.

@@ -68,6 +68,10 @@ pub(crate) fn run(selected: &operations::Target, options: &Options) -> Result<Ex
     let contents = &mut Contents::read(&source, prefix, memory.max, report)?;
     if report.needed_bytes <= memory.max {
         contents.read_leases(&source, report)?;
+        if contents.exceeds_old_limits() && target::has_old_limits(&*cluster) {
+            contents.check_old_limits(report);
+            report.has_old_limits = true;
+        }
         report.outcome = match memory.unordered.filter(|_| options.dry_run) {
             Some(keys) => {
                 let freed_bytes = if options.prune && prefix.is_empty() { memory.used } else { 0 };

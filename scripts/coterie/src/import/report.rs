@@ -11,6 +11,8 @@ use serde::Serialize;
 use super::gateway;
 
 const EXAMPLES_MAX: usize = 10;
+/// Each key that is too large must be dealt with, so far more of them are named.
+const SIZES_MAX: usize = 1_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Reports the progress of a step on standard error.
@@ -62,11 +64,17 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    fn text(self) -> &'static str {
+    fn text(self, has_old_limits: bool) -> &'static str {
         match self {
-            Self::LongKeys => "keys longer than 1 KiB (delete them, or use --prefix)",
-            Self::LargeValues => "values larger than 1 MiB (delete them, or use --prefix)",
-            Self::LargeLeases => "leases with more than 10,000 keys (revoke them, or use --prefix)",
+            Self::LongKeys if has_old_limits => {
+                "keys longer than 1 KiB (upgrade the cluster for 8 KiB)"
+            }
+            Self::LargeValues if has_old_limits => {
+                "values larger than 1 MiB (upgrade the cluster for 1.5 MiB)"
+            }
+            Self::LongKeys => "keys longer than 8 KiB (delete them, or use --prefix)",
+            Self::LargeValues => "values larger than 1.5 MiB (delete them, or use --prefix)",
+            Self::LargeLeases => "leases with more than 10,000 keys (upgrade the cluster)",
             Self::ExistingKeys => {
                 "keys with another value or lease here (--overwrite replaces them)"
             }
@@ -84,6 +92,22 @@ impl Problem {
 pub(super) struct Cases {
     pub(super) count: usize,
     pub(super) examples: Vec<String>,
+    /// The size of each example, if that is its problem.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) bytes: Vec<usize>,
+}
+
+impl Cases {
+    /// One line for each example, and one for the rest.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let line = |(at, name): (usize, &String)| match self.bytes.get(at) {
+            Some(bytes) => format!("{name} ({bytes} bytes)"),
+            None => name.clone(),
+        };
+        let more = self.count - self.examples.len();
+        let rest = (more > 0).then(|| format!("and {more} more"));
+        self.examples.iter().enumerate().map(line).chain(rest).collect()
+    }
 }
 
 /// `docs/use/etcd-import.md` describes the fields.
@@ -101,6 +125,9 @@ pub(super) struct Report {
     pub(super) needed_bytes: u64,
     pub(super) free_bytes: u64,
     pub(super) problems: BTreeMap<Problem, Cases>,
+    /// Whether the limits are those of a cluster before format version 12.
+    #[serde(skip)]
+    pub(super) has_old_limits: bool,
 }
 
 impl Report {
@@ -108,6 +135,16 @@ impl Report {
         let cases = self.problems.entry(problem).or_default();
         cases.count += 1;
         cases.examples.extend((cases.count <= EXAMPLES_MAX).then(|| gateway::shown(name)));
+    }
+
+    /// Notes a key that is too long, or whose value is.
+    pub(super) fn note_size(&mut self, problem: Problem, key: &[u8], bytes: usize) {
+        let cases = self.problems.entry(problem).or_default();
+        cases.count += 1;
+        if cases.count <= SIZES_MAX {
+            cases.examples.push(gateway::shown(key));
+            cases.bytes.push(bytes);
+        }
     }
 
     /// Names the lease as etcdctl does.
@@ -168,8 +205,9 @@ impl Report {
                 eprintln!("  the import needs less if it replaces keys, which were not compared");
             }
         }
-        for (problem, Cases { count, examples }) in &self.problems {
-            eprintln!("  {}: {count}\n    {}", problem.text(), examples.join("\n    "));
+        for (problem, cases) in &self.problems {
+            let text = problem.text(self.has_old_limits);
+            eprintln!("  {text}: {}\n    {}", cases.count, cases.lines().join("\n    "));
         }
         Ok(status.into())
     }

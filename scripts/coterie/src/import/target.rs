@@ -15,6 +15,8 @@ use super::gateway::{self, Gateway, UNAVAILABLE};
 
 /// After this time another node is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The format version that has brought longer keys and values, and larger leases.
+const WIDE_LIMITS_VERSION: u64 = 12;
 /// More revisions than etcd makes until its clients have moved.
 const REVISION_GAP: i64 = 1_000_000_000;
 
@@ -36,6 +38,16 @@ pub(super) struct Memory {
     pub(super) max: u64,
     /// The number of keys, if no etcd client has made the cluster order them yet.
     pub(super) unordered: Option<u64>,
+}
+
+/// Whether the cluster is known to lack format version 12. A user may not have the right to ask; the nodes
+/// then refuse what they cannot take.
+pub(super) fn has_old_limits(cluster: &dyn Cluster) -> bool {
+    let enabled = |node| {
+        let answer = cluster.run(node, "raft formats --json").ok()?;
+        serde_json::from_str::<Value>(&answer.output).ok()?["enabled"].as_u64()
+    };
+    cluster.nodes().find_map(enabled).is_some_and(|it| it < WIDE_LIMITS_VERSION)
 }
 
 impl Target {

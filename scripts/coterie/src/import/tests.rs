@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES};
+use base::limits::{STORED_KEY_MAX_BYTES, STORED_VALUE_MAX_BYTES};
 use serde_json::{Value, json};
 
 use super::gateway::{EXHAUSTED, Item, RESPONSE_MAX_BYTES, Refusal, encode};
@@ -33,12 +33,21 @@ fn read(server: &dyn Gateway, bytes_max: u64) -> Result<(Contents, Report)> {
 
 #[test]
 fn what_is_too_large_is_counted_but_not_kept() {
-    let keys = [0, 1, 100_000].map(|more| item(&"a".repeat(KEY_MAX_BYTES + more), 0, 0));
-    let values = [0, 1, 500_000].map(|more| item(&format!("b{more}"), VALUE_MAX_BYTES + more, 0));
+    let keys = [0, 1, 100_000].map(|more| item(&"a".repeat(STORED_KEY_MAX_BYTES + more), 0, 0));
+    let values =
+        [0, 1, 500_000].map(|more| item(&format!("b{more}"), STORED_VALUE_MAX_BYTES + more, 0));
     let server = having(&[keys, values].concat());
     let (contents, report) = read(&server, u64::MAX).unwrap();
     let counts = [Problem::LongKeys, Problem::LargeValues].map(|it| report.problems[&it].count);
     assert_eq!((contents.items.len(), counts), (2, [2, 2]));
+    assert_eq!(
+        report.problems[&Problem::LargeValues].lines(),
+        ["b1 (1572865 bytes)", "b500000 (2072864 bytes)"]
+    );
+    let mut old = Report::default();
+    contents.check_old_limits(&mut old);
+    assert_eq!(old.problems[&Problem::LongKeys].bytes, [STORED_KEY_MAX_BYTES]);
+    assert_eq!(old.problems[&Problem::LargeValues].lines(), ["b0 (1572864 bytes)"]);
     let first = cost(&contents.items[0]);
     for (bytes_max, kept) in [(first, 1), (first - 1, 0), (0, 0)] {
         let (contents, short) = read(&server, bytes_max).unwrap();
@@ -67,14 +76,24 @@ fn keys_of_a_lease_that_has_ended_are_left_out() {
 }
 
 #[test]
-fn the_keys_of_a_lease_are_limited() {
+fn the_keys_of_a_lease_are_limited_in_old_clusters() {
     for more in [0, 1, 100_000] {
-        let items = vec![Item { lease: 1, ..Item::default() }; keyspace::LEASE_KEYS_MAX + more];
+        let items = vec![Item { lease: 1, ..Item::default() }; contents::OLD_LEASE_KEYS_MAX + more];
         let mut contents = Contents { items, ..Contents::default() };
         let mut report = Report::default();
         contents.read_leases(&|_| Ok(json!({ "grantedTTL": "9" })), &mut report).unwrap();
+        assert!(report.problems.is_empty());
+        contents.check_old_limits(&mut report);
         assert_eq!(report.problems.contains_key(&Problem::LargeLeases), more > 0);
     }
+}
+
+#[test]
+fn many_large_values_are_named() {
+    let mut report = Report::default();
+    (0..1_002).for_each(|it| report.note_size(Problem::LargeValues, b"k", it));
+    let lines = report.problems[&Problem::LargeValues].lines();
+    assert_eq!(lines[999..], ["k (999 bytes)", "and 2 more"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use base::limits::{KEY_MAX_BYTES, VALUE_MAX_BYTES};
+use base::limits::{KEY_MAX_BYTES, STORED_KEY_MAX_BYTES, VALUE_MAX_BYTES};
 use harness::{Cluster, ELECTION_WITHIN, Program, program, threads, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -239,10 +239,9 @@ fn limits(etcd: &Etcd, cluster: &Cluster) -> Result<()> {
     put(&"c".repeat(KEY_MAX_BYTES), VALUE_MAX_BYTES)?;
     (0..4).try_for_each(|number| put(&format!("c{number}"), VALUE_MAX_BYTES))?;
     etcd.import(cluster, "--prefix c", 0, json!({ "/written": 5 }))?;
-    put(&"d".repeat(KEY_MAX_BYTES + 1), 1)?;
-    put("d", VALUE_MAX_BYTES + 1)?;
+    put(&"d".repeat(STORED_KEY_MAX_BYTES + 1), 1)?;
     put("d/small", 1)?;
-    let expected = json!({ "/problems/long_keys/count": 1, "/problems/large_values/count": 1 });
+    let expected = json!({ "/problems/long_keys/bytes": [STORED_KEY_MAX_BYTES + 1] });
     etcd.import(cluster, "--prefix d", 1, expected)?;
     (0..25).try_for_each(|number| put(&format!("d/{number}"), VALUE_MAX_BYTES))?;
     cluster.fails(

@@ -10,6 +10,15 @@ pub const KEY_MAX_BYTES: usize = 1024;
 /// Maximum size of a value.
 pub const VALUE_MAX_BYTES: usize = 1024 * 1024;
 
+/// Maximum size of a key in the store. Only etcd's clients see those above [`KEY_MAX_BYTES`].
+pub const STORED_KEY_MAX_BYTES: usize = 8 * 1024;
+
+/// Maximum size of a value in the store. Only etcd's clients write those above [`VALUE_MAX_BYTES`].
+pub const STORED_VALUE_MAX_BYTES: usize = 1536 * 1024;
+
+/// Maximum size of a request of an etcd client: the largest value, in a transaction that guards its key.
+pub const ETCD_REQUEST_MAX_BYTES: usize = STORED_VALUE_MAX_BYTES + 4 * STORED_KEY_MAX_BYTES;
+
 /// Maximum number of words in a command of the first release.
 pub const KV_FIRST_RELEASE_WORDS_MAX: usize = 1024;
 
@@ -137,7 +146,9 @@ const _: () = assert!(COMMAND_WORDS_MAX <= u16::MAX as usize);
 const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES >= 2 * ENTRY_PAYLOAD_MAX_BYTES);
 const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES <= UNCOMMITTED_MAX_BYTES);
 const _: () = assert!(KV_PIPELINE_MAX <= KV_WRITES_IN_FLIGHT_MAX);
-const _: () = assert!(KV_REPLY_MAX_BYTES > VALUE_MAX_BYTES);
+const _: () = assert!(KV_REPLY_MAX_BYTES > ETCD_REQUEST_MAX_BYTES);
+// The longest request fits beside a copy of the part that exceeds an entry.
+const _: () = assert!(KV_CLIENT_MEMORY_LEFT_BYTES >= 2 * ETCD_REQUEST_MAX_BYTES - VALUE_MAX_BYTES);
 const _: () = assert!(
     KV_CLIENT_MEMORY_MIN_BYTES - KV_CLIENT_MEMORY_CEDED_MAX_BYTES
         >= 2 * KV_CLIENT_MEMORY_LEFT_BYTES

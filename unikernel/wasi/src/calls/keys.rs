@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use base::limits::VALUE_MAX_BYTES;
+
 use super::paths::Opening;
 use super::{BYTES_PER_FUEL, Context, Halt, Outcome};
 use crate::descriptors::{OpenKey, Target, Truncation};
@@ -50,7 +52,7 @@ impl Context<'_> {
     pub(super) fn store_file(&mut self, inode: Inode, key: &[u8]) -> Outcome<()> {
         let put = self.ask_with(&|context| {
             let System { files, store, .. } = &*context.system;
-            require(files.metadata(inode).size <= store.value_bytes_max as u64, Errno::Fbig)?;
+            require(files.metadata(inode).size <= store.written_bytes_max() as u64, Errno::Fbig)?;
             let value = files.read(inode, 0, store.value_bytes_max)?;
             context.charge(value.len() / BYTES_PER_FUEL);
             Ok(Request { operation: Operation::Put, key: heap::copy(key)?, value })
@@ -99,7 +101,7 @@ impl Context<'_> {
         let descriptors = &self.system.descriptors;
         let room = descriptors.room_for_values(descriptors.get(fd)?.opener).unwrap_or(0);
         let old = &self.key_mut(fd)?.value;
-        require(size <= (old.len() + room) as u64, Errno::Fbig)?;
+        require(size <= (old.len() + room).min(VALUE_MAX_BYTES) as u64, Errno::Fbig)?;
         let value = copy_of_size(old, size as usize)?;
         self.charge(value.len() / BYTES_PER_FUEL);
         Ok(value)

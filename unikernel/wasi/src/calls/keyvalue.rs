@@ -49,7 +49,7 @@ impl Context<'_> {
         let (key_at, key_bytes) = (word(0), word(1));
         let (value_at, value_bytes) = (word(2), word(3));
         require(key_bytes <= KEY_MAX_BYTES as u64, Errno::NameTooLong)?;
-        require(value_bytes <= self.system.store.value_bytes_max as u64, Errno::Fbig)?;
+        require(value_bytes <= self.system.store.written_bytes_max() as u64, Errno::Fbig)?;
         let key = self.read(key_at, key_bytes)?;
         Ok(Request { operation, key, value: self.read(value_at, value_bytes)? })
     }

@@ -203,7 +203,7 @@ impl Context<'_> {
             // In one step, so that it is atomic.
             Target::Key(_) => {
                 count = vectors.left;
-                require(count <= self.system.store.value_bytes_max, Errno::Fbig)?;
+                require(count <= self.system.store.written_bytes_max(), Errno::Fbig)?;
                 let bytes = self.gather(vectors, count)?;
                 self.write_key(fd, offset, appends, &bytes)?;
             }

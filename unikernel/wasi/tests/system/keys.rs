@@ -187,7 +187,7 @@ pub fn with_memory(touched_bytes: u64) -> Limits {
 
 #[test]
 fn with_more_memory_values_may_be_as_large_as_those_of_clients() {
-    for (memory_mib, most) in [(1, 256 << 10), (4, 1 << 20), (64, 1 << 20)] {
+    for (memory_mib, most) in [(1, 256 << 10), (4, 1 << 20), (64, 1536 << 10)] {
         for length in [most, most + 1] {
             let mut puppet = Puppet::new(with_memory(memory_mib << 20));
             let opened = open_existing(&mut puppet, 0, &pattern(length));
