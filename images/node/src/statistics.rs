@@ -64,26 +64,40 @@ pub(crate) struct EtcdTraffic {
     pub(crate) received_bytes: u64,
     /// Bytes to clients, without the overhead of TLS.
     pub(crate) sent_bytes: u64,
-    /// Samples of the round trips to other nodes.
-    pub(crate) round_trips: Vec<(NodeId, Durations)>,
+    pub(crate) peers: Vec<PeerSamples>,
+}
+
+/// What the scrapes so far have seen of the link to another node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerSamples {
+    pub(crate) id: NodeId,
+    pub(crate) round_trips: Durations,
+    /// Frames that were sent while the node should have answered heartbeats, and did not.
+    pub(crate) unanswered: u64,
+    /// All frames that had been sent at the last scrape.
+    sent: u64,
 }
 
 impl EtcdTraffic {
-    /// A link that has been silent for longer has no current round trip.
-    const SILENT_MAX: Duration = Duration::from_secs(5);
+    /// A link counts as silent after this time.
+    const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-    /// Samples the smoothed round trips, as etcd does. Doing so for each scrape costs other nodes nothing.
-    pub(crate) fn sample_round_trips(&mut self, links: &Links, now: Instant) {
-        let before = core::mem::take(&mut self.round_trips);
+    /// Samples the links. Doing so for each scrape costs nothing on nodes that nobody scrapes.
+    pub(crate) fn sample(&mut self, links: &Links, is_leader: bool, now: Instant) {
+        let before = core::mem::take(&mut self.peers);
         for (id, link) in links.status(now) {
-            let known = before.iter().find(|(peer, _)| *peer == id);
-            let mut samples = known.map(|(_, samples)| *samples).unwrap_or_default();
-            if let Some(rtt) = link.rtt
-                && link.silent.is_some_and(|silent| silent < Self::SILENT_MAX)
-            {
-                samples.record(rtt.as_nanos());
+            let sent = link.sent.frames;
+            let new = PeerSamples { id, round_trips: Durations::default(), unanswered: 0, sent };
+            let mut peer = before.iter().copied().find(|it| it.id == id).unwrap_or(new);
+            let is_silent = link.silent.is_none_or(|silent| silent >= Self::SILENT_AFTER);
+            match link.rtt {
+                // Followers have nothing to say to each other.
+                _ if is_silent && is_leader => peer.unanswered += sent.saturating_sub(peer.sent),
+                // etcd, too, records the smoothed value.
+                Some(rtt) if !is_silent => peer.round_trips.record(rtt.as_nanos()),
+                _ => {}
             }
-            self.round_trips.push((id, samples));
+            self.peers.push(PeerSamples { sent, ..peer });
         }
     }
 }

@@ -81,13 +81,13 @@ fn network(page: &mut Page, links: &Links, view: &View<'_>, traffic: &EtcdTraffi
         .by("From", peers().map(|(id, link)| (id, link.received.bytes)));
     page.metric("etcd_network_peer_sent_bytes_total", "counter", "Bytes sent to a node.")
         .by("To", peers().map(|(id, link)| (id, link.sent.bytes)));
-    let help = "Messages for a node that were given up.";
+    let help = "Frames that this node has sent as the leader to a node that was silent.";
     page.metric("etcd_network_peer_sent_failures_total", "counter", help)
-        .by("To", peers().map(|(id, link)| (id, link.dropped)));
+        .by("To", traffic.peers.iter().map(|it| (format!("{:x}", it.id.get()), it.unanswered)));
     let name = "etcd_network_peer_round_trip_time_seconds";
     page.metric(name, "histogram", "The smoothed round trip to a node, sampled for each scrape.");
-    for (id, round_trips) in &traffic.round_trips {
-        durations(page, name, &format!("To=\"{:x}\"", id.get()), round_trips);
+    for peer in &traffic.peers {
+        durations(page, name, &format!("To=\"{:x}\"", peer.id.get()), &peer.round_trips);
     }
 }
 

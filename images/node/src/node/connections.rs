@@ -128,7 +128,8 @@ impl Node {
     /// Renders one page of etcd's metrics, so that other work gets its turn before the next.
     #[cold]
     fn answer_etcd_scrape(&mut self, now: Instant) -> Option<()> {
-        self.clients.etcd_mut()?.traffic.sample_round_trips(&self.replica.member()?.links, now);
+        let member = self.replica.member()?;
+        self.clients.etcd_mut()?.traffic.sample(&member.links, member.raft.is_leader(), now);
         let etcd = self.clients.etcd()?;
         let sources = metrics::etcd::Sources {
             methods: etcd.server.method_counts(),

@@ -70,10 +70,11 @@ def metrics(store: Store) -> None:
     leader = store.leader()
     store.kill(leader)
     prometheus.wait_for("increase(etcd_server_leader_changes_seen_total[5m]) > 0 and up == 1", 2)
-    failures = f'rate(etcd_network_peer_sent_failures_total{{To="{leader + 1:x}"}}[10s] offset 10s)'
-    prometheus.wait_for(f"count({failures} > 0.01 and {failures.replace(' offset 10s', '')} > 0.01)", 1)
+    failures = f'rate(etcd_network_peer_sent_failures_total{{To="{leader + 1:x}"}}[10s])'
+    prometheus.wait_for(f"{failures} > 0.01", 1)
     store.start(leader)
     store.wait_until_serves()
+    prometheus.wait_for(f"{failures} > 0", 0)
 
 
 def probes(store: Store) -> None:
@@ -128,7 +129,7 @@ def hash_kv(store: Store) -> None:
 def way_back(store: Store) -> None:
     """There is no snapshot for etcd, but make-mirror copies the keys and follows their changes."""
     ours, etcd = Etcdctl(*store.endpoints), stores.Etcd(1).endpoints[0]
-    ours.fails(f"snapshot save {stores.temporary_folder()}/snapshot", "coterie backup")
+    Etcdctl(store.endpoints[0]).fails(f"snapshot save {stores.temporary_folder()}/snapshot", "coterie backup")
     for number in range(1_100):
         gateway(store.endpoints[0], "kv/put", key=f"/m/{number}", value=str(number))
     mirror = stores.start("etcdctl", [*ours.words, "make-mirror", etcd], env=ours.environment)

@@ -26,6 +26,8 @@ ADVERTISED = "192.0.2.1"
 APPS = "/apis/apps/v1/namespaces/default"
 PODS = "/api/v1/namespaces/default/pods"
 REPLICAS = 20
+# On an empty store of any kind, one controller of the API server may start before another has made its namespace.
+RACE_AT_FIRST_START = re.compile(r"legacy-service-account-token-tracking.*kube-system.* not found")
 
 
 class Kubeadm:
@@ -152,7 +154,8 @@ def deploy(api: Api) -> None:
 
 def errors(log: Path) -> list[str]:
     """The errors of Kubernetes, and whatever its etcd client has to say."""
-    return re.findall(r'^(?:[EF]\d{4} |\{"level":"(?:warn|error)").*', log.read_text(), re.MULTILINE)
+    lines = re.findall(r'^(?:[EF]\d{4} |\{"level":"(?:warn|error)").*', log.read_text(), re.MULTILINE)
+    return [it for it in lines if not RACE_AT_FIRST_START.search(it)]
 
 
 def main() -> None:
