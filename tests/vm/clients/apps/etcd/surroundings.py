@@ -133,7 +133,7 @@ def way_back(store: Store) -> None:
     for number in range(1_100):
         gateway(store.endpoints[0], "kv/put", key=f"/m/{number}", value=str(number))
     mirror = stores.start("etcdctl", [*ours.words, "make-mirror", etcd], env=ours.environment)
-    for change in ["put /m/new value", "del /m/1 --prefix"]:
+    for change in ["put /m/new value", "del /m/10 --prefix"]:
         ours(change)
         until("etcd has the same keys", lambda: Etcdctl(etcd)("get / --from-key") == ours("get / --from-key"))
     stores.kill(mirror)

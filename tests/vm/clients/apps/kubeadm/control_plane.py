@@ -26,7 +26,7 @@ ADVERTISED = "192.0.2.1"
 APPS = "/apis/apps/v1/namespaces/default"
 PODS = "/api/v1/namespaces/default/pods"
 REPLICAS = 20
-# On an empty store of any kind, one controller of the API server may start before another has made its namespace.
+# As with an empty etcd, one controller of the API server may start before another has made its namespace.
 RACE_AT_FIRST_START = re.compile(r"legacy-service-account-token-tracking.*kube-system.* not found")
 
 
