@@ -29,6 +29,7 @@ static void buffer_grow(Buffer *buffer, size_t more) {
 }
 
 static void buffer_add(Buffer *buffer, const char *data, size_t size) {
+    surcharge(1);
     if (size > buffer->room - buffer->size) buffer_grow(buffer, size);
     memcpy(buffer->data + buffer->size, data, size);
     buffer->size += size;

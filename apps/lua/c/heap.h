@@ -141,7 +141,7 @@ static void *allocate_in_heap(void *data, size_t old_size, size_t size) {
     void *moved = size ? take_block(block_size(size)) : NULL;
     if (moved && data) {
         size_t kept = size < old_size ? size : old_size;
-        charge(1 + kept / 32);
+        charge(copy_steps(kept));
         __builtin_memcpy(moved, data, kept);
     }
     if (block) release(block);

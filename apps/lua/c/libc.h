@@ -34,7 +34,7 @@ struct lconv { char *decimal_point; };
 #define tolower(c) (isupper(c) ? (c) + 32 : (c))
 #define toupper(c) (islower(c) ? (c) - 32 : (c))
 #define abs(x) __builtin_abs(x)
-#define memcpy(to, from, size) (charge(1 + (size) / 32), __builtin_memcpy(to, from, size))
+#define memcpy(to, from, size) (charge(copy_steps(size)), __builtin_memcpy(to, from, size))
 #define memcmp(a, b, size) (charge(1 + (size) / 16), __builtin_memcmp(a, b, size))
 
 static size_t strlen(const char *text) {
@@ -123,7 +123,7 @@ static double strtod(const char *text, char **end) {
 }
 
 // Like sprintf with one conversion, into an array.
-#define format_number(out, form, number) charge(script_format(out, sizeof(out), form, number, NULL))
+#define format_number(out, form, number) (surcharge(20), charge(script_format(out, sizeof(out), form, number, NULL)))
 #define format_text(out, form, text) charge(strlen(text) + script_format(out, sizeof(out), form, 0, text))
 
 // Out of range, C defines no result. These are the results of x86-64, and so of Redis.

@@ -27,5 +27,9 @@ INLINE void charge(long steps) {
     if ((run.job.steps -= steps) < 0) stop(NO_STEPS);
 }
 
+// Charges what the first edition has counted too low, by the time that it takes under emulation.
+#define surcharge(steps) charge(IS_SECOND ? (steps) : 0)
+#define copy_steps(size) (1 + (IS_SECOND ? (size) / 64 : (size) / 32))
+
 // Stands for an address wherever a script could notice it. Only cjson.null is outside the arena.
 INLINE unsigned offset_of(const void *object) { return object ? (const char *)object - run.job.arena : 0; }

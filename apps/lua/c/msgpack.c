@@ -128,6 +128,7 @@ static void unpack_table(Unpacker *in, size_t count, bool is_array) {
 
 static void unpack_value(Unpacker *in) {
     lua_State *L = in->L;
+    charge(3); // Its returns are far jumps.
     luaL_checkstack(L, 3, "too many return values at once; use unpack_one or unpack_limit instead.");
     int code = (unsigned char)*unpack_bytes(in, 1);
     if (code < SHORT_MAP || code >= SHORT_NEGATIVE) lua_pushinteger(L, (signed char)code);

@@ -154,6 +154,7 @@ static int redis_sha1hex(lua_State *L) {
     size_t size;
     const char *data = lua_tolstring(L, 1, &size);
     charge(150 + size);
+    surcharge(size / 4);
     script_sha1(data ? data : "", size, hex);
     lua_pushlstring(L, hex, sizeof hex);
     return 1;

@@ -35,7 +35,7 @@ impl Edition {
     pub const fn steps_max(self) -> u32 {
         match self {
             Edition::First => 250_000,
-            Edition::Second => 2_000_000,
+            Edition::Second => 1_500_000,
         }
     }
 

@@ -29,6 +29,8 @@ const _: () = assert!(
 // What commands cost. These numbers decide which entries take effect, so a change needs a cluster version.
 /// The steps for each word of a command, which may be a key to look up.
 const WORD_STEPS: usize = 80;
+/// The steps for each write, from the second edition on.
+const WRITE_STEPS: usize = 150;
 /// Words may stay on the heap as events and messages, so they cost more than values.
 const WORD_BYTES_PER_STEP: usize = 2;
 /// So many bytes of a value are copied in a step.
@@ -254,6 +256,9 @@ impl Run<'_> {
         let mut steps = machine.steps_of(command);
         let mut cells = machine.keyspace.undo_cells();
         if let Command::Write(write) = command {
+            if self.edition != Edition::First {
+                steps += WRITE_STEPS;
+            }
             write.lengths(|key, source, length| {
                 let bytes = length(machine.length_with(source, 0));
                 steps += bytes / COPIED_BYTES_PER_STEP;

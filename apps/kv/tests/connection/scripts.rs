@@ -225,8 +225,8 @@ fn loading_counts_toward_the_steps_of_a_transaction_with_scripts() {
             &format!("MULTI\n{}{}\nEXEC", "SCRIPT LOAD --\n".repeat(loads), eval("return 1")),
         )
     };
-    assert!(exec(7).ends_with(":1"));
-    assert!(exec(8).contains("too many steps"));
+    assert!(exec(5).ends_with(":1"));
+    assert!(exec(6).contains("too many steps"));
 }
 
 #[test]
@@ -248,6 +248,6 @@ fn a_command_does_not_start_without_the_steps_for_it() {
     let copy = "redis.call('copy','long','copy')";
     assert!(server.ask(1, &eval(copy)).starts_with("-OOM"));
     assert!(
-        server.ask(1, &eval(&format!("for i=1,1950000 do end {copy}"))).contains("too many steps")
+        server.ask(1, &eval(&format!("for i=1,1450000 do end {copy}"))).contains("too many steps")
     );
 }

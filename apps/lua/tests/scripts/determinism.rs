@@ -40,7 +40,7 @@ fn the_second_edition_is_fixed() {
     let further = [SECOND_SCRIPTS, include_str!("endless-second.txt")].concat();
     assert_eq!(
         fingerprint(Edition::Second, &further),
-        ([1138, 2711, 4346, 2525], "247cc22af8eb5fee9a9da0a66adfde87cb182893".into())
+        ([1138, 2707, 4343, 2565], "76fb65b846226eeadea712a8043f792cc3012555".into())
     );
 }
 

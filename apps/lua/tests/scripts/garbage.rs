@@ -68,7 +68,7 @@ fn churn(seed: usize) -> String {
             function() return cmsgpack.unpack(cmsgpack.pack({{text(), {{k = text()}}}})) end,
             function() return loadstring('return [[' .. random(1e9) .. ']]') end,
         }}
-        for i = 1, 700 do
+        for i = 1, 450 do
             local at = random(50)
             kept[at] = makers[random(#makers)](kept[at])
             if random(100) == 1 then collectgarbage() end

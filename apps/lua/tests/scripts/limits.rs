@@ -152,21 +152,21 @@ fn the_source_is_limited() {
 fn ordinary_work_fits() {
     let item =
         r#"{"id":1234,"name":"an item of the cart","price":19.99,"tags":["a","b"],"gift":false}"#;
-    let json = format!("[{}]", [item; 1_200].join(","));
-    assert!(json.len() > 100_000);
+    let json = format!("[{}]", [item; 800].join(","));
+    assert!(json.len() > 64 * 1024);
     let messages = (0..2_500).map(|id| format!("{:x<200}{id:08}{:y<200}", "", "").into());
     let cases: [(&str, Vec<Bytes>, usize); 5] = [
         ("return #cjson.encode(cjson.decode(ARGV[1]))", vec![json.clone().into()], json.len()),
-        ("local s = '' for i = 1, 8000 do s = s .. 'x' end return #s", vec![], 8_000),
+        ("local s = '' for i = 1, 7000 do s = s .. 'x' end return #s", vec![], 7_000),
         (
             "local s = '' for i = 1, 1000 do s = s .. ARGV[1] end return #s",
             vec![item.into()],
             1_000 * item.len(),
         ),
         (
-            "local t = {} for i = 1, 5000 do t[i] = i * 7919 % 5003 end table.sort(t) return #t",
+            "local t = {} for i = 1, 3000 do t[i] = i * 7919 % 5003 end table.sort(t) return #t",
             vec![],
-            5_000,
+            3_000,
         ),
         ("return #ARGV", messages.collect(), 2_500),
     ];

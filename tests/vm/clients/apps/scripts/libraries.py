@@ -33,14 +33,15 @@ def sliding_window(urls: list[str]) -> None:
 def moving_window(urls: list[str]) -> None:
     limiter = strategies.MovingWindowRateLimiter(storage.RedisStorage(urls[1]))
     limit = parse("6000/hour")
-    same([limiter.hit(limit, "user", cost=cost) for cost in (5_000, 999, 2, 1)], [True, True, False, True])
+    costs = (1_000, 1_000, 1_000, 1_000, 1_000, 999, 2, 1)
+    same([limiter.hit(limit, "user", cost=cost) for cost in costs], [True] * 6 + [False, True])
     same(limiter.get_window_stats(limit, "user").remaining, 0)
     limiter.clear(limit, "user")
 
 
 def documents(urls: list[str]) -> None:
     client = redis.from_url(urls[2])
-    cart = [{"id": it, "name": f"item {it}", "price": 19.5, "tags": ["a", "b"]} for it in range(1_200)]
+    cart = [{"id": it, "name": f"item {it}", "price": 19.5, "tags": ["a", "b"]} for it in range(800)]
     same(json.loads(client.eval("return cjson.encode(cjson.decode(ARGV[1]))", 0, json.dumps(cart))), cart)
     repacked = client.eval("return cmsgpack.pack(cmsgpack.unpack(ARGV[1]))", 0, msgpack.packb(cart))
     same(msgpack.unpackb(repacked), cart)
@@ -48,7 +49,7 @@ def documents(urls: list[str]) -> None:
 
 def long_strings(urls: list[str]) -> None:
     client = redis.from_url(urls[0])
-    same(client.eval("local s = '' for i = 1, 8000 do s = s .. 'x' end return s", 0), b"x" * 8_000)
+    same(client.eval("local s = '' for i = 1, 7000 do s = s .. 'x' end return s", 0), b"x" * 7_000)
     value = bytes(range(256)) * 3_600
     same(client.eval("return redis.call('set', KEYS[1], ARGV[1])", 1, "long", value), b"OK")
     for url in urls:
