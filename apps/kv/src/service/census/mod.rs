@@ -141,6 +141,9 @@ impl KvService {
     /// Stops waiting for the nodes that will not answer what they have been asked so far, because they are
     /// silent or have missed an [`Output::Broadcast`]. Their subscribers do not count.
     pub fn give_up_on(&mut self, is_lost: &dyn Fn(NodeId) -> bool) {
+        if self.census.pending.is_empty() {
+            return;
+        }
         let next = self.census.next_number();
         for (_, awaited) in self.census.peers.iter_mut().filter(|(peer, _)| is_lost(**peer)) {
             *awaited = next;
@@ -259,7 +262,8 @@ impl KvService {
         transaction: &Transaction,
         coordinator: &Coordinator,
     ) {
-        let (mut positions, mut channels) = (Vec::new(), Vec::new());
+        let mut positions = Vec::new();
+        let mut channels = Vec::new();
         for (position, command) in transaction.commands().enumerate() {
             if let Ok(Command::Local(Local::Publish(message))) = command {
                 positions.push(position);

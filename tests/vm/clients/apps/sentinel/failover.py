@@ -16,6 +16,7 @@ import redis
 from counter import credentials, sentinels
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+
 from stores import ROOT, Coterie, start, until
 
 HERE = Path(__file__).parent
