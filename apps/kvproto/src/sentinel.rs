@@ -11,13 +11,18 @@ use alloc::vec::Vec;
 use base::NodeId;
 use bytes::Bytes;
 
-use crate::command::lower;
+use crate::command::{Message, lower};
 use crate::{CommandError, Reply};
 
 /// The names of the one service. Not every name will do: clients look for theirs in a list, and in messages.
 pub const SERVICES: [&str; 2] = ["coterie", "mymaster"];
 /// The channel that announces a new primary. Every user may subscribe to it, and none may publish on it.
 pub const SWITCH_CHANNEL: &[u8] = b"+switch-master";
+/// The channel that announces that the previous primary has become a replica.
+const DEMOTED_CHANNEL: &[u8] = b"+slave";
+/// The further patterns to which node-redis subscribes at a sentinel, all in one command.
+const OTHER_EVENTS: [&str; 5] =
+    ["switch-master", "[-+]sdown", "[-+]odown", "+sentinel", "+slave-reconf-done"];
 
 const HELP: &str =
     "SENTINEL GET-MASTER-ADDR-BY-NAME | MASTER | MASTERS | REPLICAS | SENTINELS | CKQUORUM | MYID";
@@ -30,6 +35,16 @@ const NO_QUORUM: Reply = Reply::error("NOQUORUM this node is not in contact with
 const MANAGED: Reply = Reply::error(
     "ERR the cluster chooses its primary itself: 'raft transfer' in the shell of the leader moves it",
 );
+
+/// Whether the node announces something on this channel, which every user may then read.
+pub fn is_announcement(channel: &[u8]) -> bool {
+    channel == SWITCH_CHANNEL || channel == DEMOTED_CHANNEL
+}
+
+/// Whether every user may subscribe to this channel or pattern. Each message is checked on its own.
+pub fn is_open_topic(name: &[u8]) -> bool {
+    is_announcement(name) || OTHER_EVENTS.iter().any(|it| it.as_bytes() == name)
+}
 
 /// Where clients reach the Redis port of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -78,9 +93,11 @@ impl Topology {
             b"failover" | b"monitor" | b"remove" | b"reset" | b"set" => MANAGED,
             _ if self.endpoint(self.primary.unwrap_or(self.own)).is_none() => NO_ADDRESS,
             b"masters" => Reply::Array(SERVICES.map(|it| self.describe_primary(it)).into()),
+            // node-redis only asks the next sentinel after an error, and redis-py only after `s_down`.
+            b"master" if self.primary.is_none() => NO_QUORUM,
             b"master" => of_service(&|service| self.describe_primary(service)),
             b"get-master-addr-by-name" => of_service(&|_| self.primary_address()),
-            // Every node calls itself a master, and clients reject a replica that does.
+            // In `INFO` every node is a master, and clients reject a replica that does.
             b"replicas" | b"slaves" => of_service(&|_| Reply::Array(Vec::new())),
             b"sentinels" => of_service(&|_| self.describe_sentinels()),
             b"ckquorum" => of_service(&|_| self.primary.map_or(NO_QUORUM, |_| Reply::Ok)),
@@ -90,13 +107,37 @@ impl Topology {
         }
     }
 
-    /// The messages for [`SWITCH_CHANNEL`] that announce the primary in place of `previous`.
-    pub fn announcements(&self, previous: Option<NodeId>) -> Vec<Bytes> {
+    /// The messages that announce the primary in place of `previous`.
+    pub fn announcements(&self, previous: Option<NodeId>) -> Vec<Message> {
         let Some(new) = self.primary.and_then(|it| self.endpoint(it)) else { return Vec::new() };
         // The previous one may have been removed. Clients only use the new address.
-        let old = previous.and_then(|it| self.endpoint(it)).unwrap_or(new);
-        let text = |name| format!("{name} {} {} {} {}", old.host, old.port, new.host, new.port);
-        SERVICES.map(|name| text(name).into()).into()
+        let Endpoint { host, port, .. } = previous.and_then(|it| self.endpoint(it)).unwrap_or(new);
+        let new = format!("{} {}", new.host, new.port);
+        let mut messages = Vec::new();
+        for name in SERVICES {
+            for (channel, text) in [
+                (SWITCH_CHANNEL, format!("{name} {host} {port} {new}")),
+                (DEMOTED_CHANNEL, format!("slave {host}:{port} {host} {port} @ {name} {new}")),
+            ] {
+                messages.push(Message { channel: channel.into(), text: text.into() });
+            }
+        }
+        messages
+    }
+
+    /// The reply to `ROLE`, on a node that has applied the log up to this index. Clients of Sentinel check it
+    /// when they reconnect, so once there are any, only the primary is a master.
+    pub fn role(&self, applied: u64, is_sentinel_used: bool) -> Reply {
+        let offset = Reply::Integer(applied.cast_signed());
+        if !is_sentinel_used || self.primary == Some(self.own) {
+            return Reply::Array(vec![Reply::text("master"), offset, Reply::Array(Vec::new())]);
+        }
+        let (host, port, state) = match self.primary.and_then(|it| self.endpoint(it)) {
+            Some(it) => (it.host.clone(), it.port, "connected"),
+            None => (String::new(), 0, "connect"),
+        };
+        let port = Reply::Integer(port.into());
+        Reply::Array(vec![Reply::text("slave"), host.into(), port, Reply::text(state), offset])
     }
 
     fn endpoint(&self, node: NodeId) -> Option<&Endpoint> {
@@ -137,12 +178,6 @@ impl Topology {
         let one = |it: &Endpoint| Reply::Map(describe(run_id(it.node), it, "sentinel"));
         Reply::Array(self.others().map(one).collect())
     }
-}
-
-/// The reply to `ROLE`, on a node that has applied the log up to this index. Every node accepts writes.
-pub fn role(applied: u64) -> Reply {
-    let offset = Reply::Integer(applied.cast_signed());
-    Reply::Array(vec![Reply::text("master"), offset, Reply::Array(Vec::new())])
 }
 
 /// The fields that primaries and sentinels have in common.
@@ -197,7 +232,7 @@ mod tests {
         let sentinels = ask(&known, "sentinels coterie");
         assert!(sentinels.starts_with("*2 %5") && !sentinels.contains("7101"), "{sentinels}");
         assert_eq!(ask(&known, "replicas coterie"), "*0");
-        assert_eq!(known.announcements(NodeId::new(3))[1], "mymaster host 7103 host 7102");
+        assert_eq!(known.announcements(NodeId::new(3))[2].text, "mymaster host 7103 host 7102");
     }
 
     #[test]
@@ -205,6 +240,7 @@ mod tests {
         let alone = topology(None);
         assert_eq!(ask(&alone, "get-master-addr-by-name coterie"), "_");
         assert!(ask(&alone, "masters").contains("flags s_down,o_down,master"));
+        assert!(ask(&alone, "master coterie").starts_with("-NOQUORUM"));
         assert!(ask(&alone, "ckquorum coterie").starts_with("-NOQUORUM"));
         assert!(alone.announcements(NodeId::new(1)).is_empty());
     }

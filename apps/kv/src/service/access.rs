@@ -23,7 +23,7 @@ use crate::KvMachine;
 use crate::command::{Command, Credentials, Local, Read, Spec};
 use crate::machine::{Answer, REVOKED};
 use crate::resp::Reply;
-use crate::sentinel::SWITCH_CHANNEL;
+use crate::sentinel::is_announcement;
 
 const NO_AUTH: Reply = Reply::error("NOAUTH Authentication required.");
 const WRONG_PASSWORD: Reply =
@@ -299,7 +299,7 @@ impl KvMachine {
         self.policy().user(login).is_some_and(|user| {
             let may_read =
                 |key| user.rights.may_use_database(0) && user.rights.allow_key(key, Access::Read);
-            (channel == SWITCH_CHANNEL || user.rights.allow_channel(channel))
+            (user.rights.allow_channel(channel) || is_announcement(channel))
                 && key.is_none_or(may_read)
         })
     }

@@ -1,11 +1,11 @@
 //! Moves the clients of [Sentinel](crate::sentinel) to a new primary. The node decides when.
 
 use base::Term;
-use bytes::Bytes;
 use kvproto::APPLICATIONS_VERSION;
 
 use super::KvService;
 use super::client::{Client, Origin, Phase};
+use crate::command::Message;
 use crate::sentinel::SWITCH_CHANNEL;
 
 /// Tells the other nodes that a client uses Sentinel: the primary cannot tell that from its connections.
@@ -30,6 +30,11 @@ pub enum Dismissal {
 }
 
 impl KvService {
+    /// Whether a client of any node has used Sentinel, as far as this node knows.
+    pub fn is_sentinel_used(&self) -> bool {
+        self.sentinel.is_used
+    }
+
     /// Records that a client has learned of the primary from this node, in this term.
     pub fn note_sentinel_client(&mut self, term: Term) {
         self.sentinel.is_used = true;
@@ -41,11 +46,11 @@ impl KvService {
     }
 
     /// Sends these messages to the clients of this node that listen for a new primary.
-    pub fn announce_primary(&mut self, messages: &[Bytes], term: Term) {
+    pub fn announce_primary(&mut self, messages: &[Message], term: Term) {
         if self.sentinel.is_used {
             self.note_sentinel_client(term);
-            for text in messages {
-                self.deliver_unchecked(&Bytes::from_static(SWITCH_CHANNEL), text);
+            for Message { channel, text } in messages {
+                self.deliver_unchecked(channel, text);
             }
         }
     }

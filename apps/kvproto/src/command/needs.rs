@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{
     Call, Command, Local, ObjectField, PubSub, Read, SetAnswer, SetCondition, Spec, Transfer, Write,
 };
-use crate::sentinel::SWITCH_CHANNEL;
+use crate::sentinel::is_open_topic;
 
 /// The permission for a row of the table, with the categories that Redis gives it.
 pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> Permission {
@@ -79,7 +79,9 @@ impl Command {
             Command::Write(write) => (write.is_within(rights), Denied::Key),
             Command::Read(read) => (read.is_within(rights, is_in_transaction), Denied::Key),
             Command::Local(local) => {
-                let is_allowed = |it: &Bytes| it == SWITCH_CHANNEL || rights.allow_channel(it);
+                let is_subscription = matches!(local, Local::Subscribe(_));
+                let is_allowed =
+                    |it: &Bytes| rights.allow_channel(it) || is_subscription && is_open_topic(it);
                 (local.channels().iter().all(is_allowed), Denied::Channel)
             }
             Command::Service(_) => return Ok(()),

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, NodeId};
 use kv::command::ServiceCommand;
-use kv::sentinel::{self, Endpoint, Topology};
+use kv::sentinel::{Endpoint, Topology};
 use kv::service::{Dismissal, Question};
 use replica::members::Standing;
 
@@ -57,7 +57,7 @@ impl Node {
         let Some(topology) = self.topology() else { return };
         let Some(Serving { kv, coordinator }) = self.state.serving_mut() else { return };
         let reply = if command.spec.name == "role" {
-            sentinel::role(kv.applied().0)
+            topology.role(kv.applied().0, kv.is_sentinel_used())
         } else {
             kv.note_sentinel_client(coordinator.term());
             topology.answer(&command.arguments)

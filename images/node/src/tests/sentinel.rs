@@ -24,7 +24,7 @@ fn a_primary_that_is_replaced_tells_its_listeners_and_closes_the_other_connectio
     let [listener, client] = world.connect_many(RESP_PORT, 2)[..] else { unreachable!() };
     let address = world.send(listener, "SENTINEL get-master-addr-by-name coterie\r\n");
     assert_eq!(address, "*2\r\n$9\r\n10.77.0.1\r\n$4\r\n6379\r\n");
-    world.send(listener, "SUBSCRIBE +switch-master\r\n");
+    world.send(listener, "SUBSCRIBE +switch-master +slave\r\n");
     assert!(world.send(client, "ROLE\r\n").starts_with("*3\r\n$6\r\nmaster\r\n"));
     assert!(
         world.send(client, "PUBLISH +switch-master x\r\n").starts_with("-ERR only the cluster")
@@ -35,6 +35,8 @@ fn a_primary_that_is_replaced_tells_its_listeners_and_closes_the_other_connectio
     transfer(&mut world, 3);
     let heard = world.send(listener, "");
     assert!(heard.contains("coterie 10.77.0.1 6379 10.77.0.3 6379"), "{heard}");
+    assert!(heard.contains("slave 10.77.0.1:6379 10.77.0.1 6379 @ coterie 10.77.0.3"), "{heard}");
+    assert!(world.redis("ROLE").starts_with("*5\r\n$5\r\nslave\r\n$9\r\n10.77.0.3\r\n"));
     assert_eq!([listener, client].map(|it| world.is_closed(it)), [false, true]);
 }
 
@@ -63,6 +65,7 @@ fn a_primary_that_is_cut_off_names_nobody_and_sends_its_clients_away() {
     world.pass_ms(1_000);
     assert!(world.is_closed(early));
     assert_eq!(world.redis("SENTINEL get-master-addr-by-name coterie"), "*-1\r\n");
+    assert!(world.redis("ROLE").contains("slave"));
 
     let late = world.connect_many(RESP_PORT, 1)[0];
     world.send(late, "GET a\r\n");
