@@ -65,6 +65,9 @@ errors! {
     NoSnapshots Unimplemented
         "coterie: there are no snapshots in etcd's format; use 'coterie backup', or copy the keys to \
          etcd with 'etcdctl make-mirror'"
+    Oversized FailedPrecondition
+        "coterie: a key is a collection of more than 16384 elements or 1 MiB, which only Redis commands \
+         can read; ask for other keys, or for keys only"
 }
 
 impl Error {

@@ -64,6 +64,8 @@ pub struct Cells {
     /// The first free cell among those that have been used. They are chained.
     free: Option<CellId>,
     clearance: Option<Clearance>,
+    /// The first node of a [collection](crate::Collection) that waits to be freed. They are chained.
+    pub(crate) garbage: Option<CellId>,
 }
 
 /// The position at the end of a chain where writing continues.
@@ -102,7 +104,17 @@ impl Cells {
         let filling = 0;
         let lent = 0;
         let used = 0;
-        Ok(Cells { banks, filling, total, lent, held: total, used, free: None, clearance: None })
+        Ok(Cells {
+            banks,
+            filling,
+            total,
+            lent,
+            held: total,
+            used,
+            free: None,
+            clearance: None,
+            garbage: None,
+        })
     }
 
     /// Number of cells, used, free or lent.
@@ -121,11 +133,11 @@ impl Cells {
     }
 
     #[inline]
-    fn cell(&self, id: CellId) -> &Cell {
+    pub(crate) fn cell(&self, id: CellId) -> &Cell {
         &self.banks[id.index() >> BANK_BITS][id.index() % BANK_CELLS]
     }
 
-    fn cell_mut(&mut self, id: CellId) -> &mut Cell {
+    pub(crate) fn cell_mut(&mut self, id: CellId) -> &mut Cell {
         &mut self.banks[id.index() >> BANK_BITS][id.index() % BANK_CELLS]
     }
 
@@ -226,6 +238,14 @@ impl Cells {
         }
     }
 
+    /// Replaces bytes of a chain, starting at `offset`.
+    pub(crate) fn overwrite(&mut self, first: CellId, offset: usize, bytes: &[u8]) {
+        for (offset, byte) in (offset..).zip(bytes) {
+            let (cell, at) = self.seek(first, offset);
+            self.cell_mut(cell.expect("a chain is as long as it says"))[at] = *byte;
+        }
+    }
+
     /// The cell that contains the byte at `offset` of a chain, and the position of the byte in that cell.
     fn seek(&self, first: CellId, offset: usize) -> (Option<CellId>, usize) {
         let mut cell = Some(first);
@@ -291,7 +311,21 @@ pub struct Pieces<'a> {
     length: usize,
 }
 
-impl Pieces<'_> {
+impl<'a> Pieces<'a> {
+    pub(crate) fn empty(cells: &'a Cells) -> Pieces<'a> {
+        Pieces { cells, cell: None, at: LINK_BYTES, length: 0 }
+    }
+
+    pub(crate) fn cells(&self) -> &'a Cells {
+        self.cells
+    }
+
+    /// The length of their concatenation.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.length
+    }
+
     /// Compares their concatenation with `bytes`.
     pub fn compare(self, mut bytes: &[u8]) -> Ordering {
         let by_length = self.length.cmp(&bytes.len());

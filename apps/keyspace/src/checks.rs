@@ -1,14 +1,16 @@
 //! Fingerprints and invariants, by which tests find nodes that differ or are broken.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::Writer;
 
 use super::cells::{CellId, Cells};
+use super::databases::{Totals, WAITERS};
 use super::extension::Metadata;
 use super::hash::{position_of, siphash};
 use super::item::item_cells;
-use super::keyspace::{Keyspace, first_release_cost};
+use super::keyspace::Keyspace;
 
 impl Keyspace {
     /// A fingerprint of all items, independent of their order. This reads all data.
@@ -24,10 +26,9 @@ impl Keyspace {
     /// # Panics
     /// If one is violated.
     pub fn check_invariants(&self) {
-        let mut len = 0;
         let mut stale = 0;
-        let mut cells = 0;
-        let mut bytes = 0;
+        let mut totals = [Totals::default(); WAITERS as usize + 1];
+        let mut items = Vec::new();
         for bucket in self.live.used() {
             for item in self.live.items(&self.cells, bucket) {
                 assert_eq!(
@@ -38,33 +39,43 @@ impl Keyspace {
                 assert!(!self.cells.is_orphan(item), "what is in the table is not only a reply's");
                 if self.cells.is_stale(item) {
                     stale += 1;
-                    continue;
+                } else if !self.is_flushed(item) {
+                    let own = &mut totals[usize::from(self.cells.database(item))];
+                    own.change(Totals::of(&self.cells, item), |total, one| total + one);
+                    items.push(item);
                 }
-                len += 1;
-                cells += self.cells.cells_of(item);
-                bytes +=
-                    first_release_cost(self.cells.key_bytes(item), self.cells.value_bytes(item));
             }
         }
-        assert_eq!((self.len, self.stale), (len, stale), "keys are counted");
-        assert_eq!(
-            (self.data_cells, self.first_release_bytes()),
-            (cells, bytes),
-            "so is their cost"
-        );
+        assert_eq!(self.stale, stale, "stale items are counted");
+        assert_eq!(totals, core::array::from_fn(|it| self.totals_of(it as u8)), "so are keys");
         assert!(self.stale == 0 || self.walk.is_some(), "who needs what is stale is there");
         self.deadlines.check_invariants(&self.cells);
+        self.others.check_invariants(&self.cells);
         self.check_order();
-        let past = self.history.check_invariants(&self.cells);
-        if self.flushed.is_empty() && self.stale == 0 {
+        self.history.check_invariants(&self.cells);
+        items.extend(self.history.changes.iter().filter_map(|change| change.old));
+        self.check_cells(&items);
+    }
+
+    /// Checks the trees of the present and the past items, and that these account for all cells.
+    fn check_cells(&self, items: &[CellId]) {
+        let cells = &self.cells;
+        let mut trees = BTreeMap::new();
+        for collection in items.iter().filter_map(|item| cells.collection(*item)) {
+            collection.check_invariants(cells, &mut |first, count| _ = trees.insert(first, count));
+        }
+        let is_busy = self.arriving.is_some() || self.reindexing.is_some() || self.pinned_trees > 0;
+        let has_garbage = cells.garbage.is_some() || self.others.sweep.is_some();
+        if self.flushed.is_empty() && self.stale == 0 && !is_busy && !has_garbage {
             let incomplete = self.incomplete.as_ref().map_or(0, |incomplete| {
-                let key = self.cells.key_bytes(incomplete.item);
-                let value = self.cells.value_bytes(incomplete.item);
+                let key = cells.key_bytes(incomplete.item);
+                let value = cells.stored_bytes(incomplete.item);
                 item_cells(key, value - incomplete.missing_bytes)
-                    + usize::from(self.cells.extension(incomplete.item).is_some())
+                    + usize::from(cells.extension(incomplete.item).is_some())
             });
-            let counted = cells + past + self.orphan_cells + incomplete;
-            assert_eq!(self.cells.used(), counted, "no cell is lost");
+            let own: usize = items.iter().map(|item| cells.own_cells(*item)).sum();
+            let counted = own + trees.values().sum::<usize>() + self.orphan_cells + incomplete;
+            assert_eq!(cells.used(), counted, "no cell is lost");
         }
     }
 
@@ -100,9 +111,10 @@ fn item_digest(cells: &Cells, item: CellId) -> u64 {
     let mut key = Vec::new();
     let mut value = Vec::with_capacity(cells.value_bytes(item));
     cells.copy_key(item, &mut key);
-    cells.value(item).append_to(&mut value);
+    cells.whole_value(item).append_to(&mut value);
     let rest = cells.metadata(item).map_or(0, |Metadata { created, version, lease }| {
         siphash(created, version, &lease.to_le_bytes())
     });
-    siphash(position_of(&key) ^ rest ^ cells.kind(item) as u64, cells.deadline_ms(item), &value)
+    let place = u64::from(cells.database(item)) << 8 | cells.kind(item) as u64;
+    siphash(position_of(&key) ^ rest ^ place, cells.deadline_ms(item), &value)
 }

@@ -27,11 +27,18 @@ fn compare(cells: &Cells, one: CellId, other: CellId) -> Ordering {
 }
 
 /// Compares two items by the hashes of their keys, then by the keys. A lease follows a key that equals its
-/// ID.
+/// ID, and databases come last.
 pub fn compare_positions(cells: &Cells, one: CellId, other: CellId) -> Ordering {
     cells.tag(one).cmp(&cells.tag(other)).then_with(|| {
         let key = |item| cells.key(item).flatten().copied().collect::<Vec<u8>>();
-        let place = |item| (position_of(&key(item)), key(item), cells.kind(item) == Kind::Lease);
+        let place = |item| {
+            (
+                position_of(&key(item)),
+                key(item),
+                cells.kind(item) == Kind::Lease,
+                cells.database(item),
+            )
+        };
         place(one).cmp(&place(other))
     })
 }

@@ -183,13 +183,11 @@ impl History {
         self.freed = index.0;
     }
 
-    /// Checks the invariants, and returns the number of cells of all old items that are in memory.
-    pub(crate) fn check_invariants(&self, cells: &Cells) -> usize {
+    pub(crate) fn check_invariants(&self, cells: &Cells) {
         let cost = |at| self.at(at).old.map_or(0, |old| cells.cells_of(old));
         assert_eq!((self.kept..self.sealed).map(cost).sum::<usize>(), self.cells);
         let revisions = (self.start()..self.sealed).map(|at| self.at(at).revision(cells));
         assert!(revisions.is_sorted(), "revisions ascend");
-        (self.first..self.end()).map(cost).sum()
     }
 }
 
@@ -212,7 +210,7 @@ impl Keyspace {
         let added = self.history.seal(&mut self.cells);
         // An entry may have written keys after it has flushed the others.
         self.history.drop_through(&self.cells, self.history.revisions.dropped);
-        let left = capacity.saturating_sub(self.data_cells + self.extra_cells(self.data_cells));
+        let left = capacity.saturating_sub(self.totals.cells + self.extra_cells(self.totals.cells));
         let (cells_max, changes_max) = match self.room {
             0 => (left.min(capacity / HISTORY_SHARE), capacity / CELLS_PER_CHANGE),
             _ => (left, capacity / CELLS_PER_CHANGE_WITH_ROOM),

@@ -13,9 +13,8 @@ use core::cmp::Ordering;
 
 use base::{LogIndex, limits};
 
-use super::cells::{
-    Bookmark, CONTENT_BYTES, CellId, Cells, ChainEnd, LINK_BYTES, Pieces, cells_for,
-};
+use super::cells::{CONTENT_BYTES, CellId, Cells, ChainEnd, LINK_BYTES, Pieces, cells_for};
+use super::databases::database_of;
 
 const CHAIN: usize = LINK_BYTES;
 const LEFT: usize = 8;
@@ -38,7 +37,11 @@ const ORPHAN: u32 = 1 << 30;
 const PAST: u32 = 1 << 29;
 /// The three bits below it contain the [`Kind`].
 const KIND_SHIFT: u32 = 26;
-const REFERENCES: u32 = (1 << KIND_SHIFT) - 1;
+/// Flag in `uses`: what the item stores in place of a value are the roots of a [`Collection`](crate::Collection).
+const TREE: u32 = 1 << 25;
+/// Flag in `uses`: the item is not in database 0. Its tag says in which [database](super::databases) it is.
+const ELSEWHERE: u32 = 1 << 24;
+const REFERENCES: u32 = ELSEWHERE - 1;
 /// Flag in `modified`: the lower bits refer to an [extension](super::extension), which has that field.
 pub(crate) const EXTENDED: u64 = 1 << 63;
 
@@ -69,6 +72,8 @@ pub enum Kind {
     List = 3,
     /// No key, but a [lease](crate::Lease).
     Lease = 4,
+    /// An encoded set.
+    Set = 5,
 }
 
 impl Kind {
@@ -81,16 +86,31 @@ impl Kind {
             2 => Kind::SortedSet,
             3 => Kind::List,
             4 => Kind::Lease,
-            5.. => return None,
+            5 => Kind::Set,
+            6.. => return None,
         })
+    }
+
+    /// Whether it consists of elements.
+    pub fn is_collection(self) -> bool {
+        !matches!(self, Kind::String | Kind::Lease)
+    }
+
+    /// Whether each element has a value beside its name.
+    pub fn has_pairs(self) -> bool {
+        matches!(self, Kind::Hash | Kind::SortedSet)
     }
 }
 
 /// The properties of an item that is about to be stored.
 #[derive(Clone, Copy, Debug)]
 pub struct NewItem<'a> {
-    /// The upper half of the key's hash.
+    /// The result of [`tag_in`](crate::tag_in).
     pub tag: u32,
+    /// The database.
+    pub database: u8,
+    /// Whether the value consists of the roots of a [`Collection`](crate::Collection).
+    pub is_tree: bool,
     /// What it is.
     pub kind: Kind,
     /// The key.
@@ -119,7 +139,8 @@ impl Cells {
         };
         let lengths = (new.key.len().min(LONG_KEY) as u32) << VALUE_BITS | new.value_bytes as u32;
         put(TAG, &new.tag.to_le_bytes());
-        put(USES, &((new.kind as u32) << KIND_SHIFT).to_le_bytes());
+        let flags = (u32::from(new.is_tree) * TREE) | (u32::from(new.database > 0) * ELSEWHERE);
+        put(USES, &((new.kind as u32) << KIND_SHIFT | flags).to_le_bytes());
         put(DEADLINE, &new.deadline_ms.to_le_bytes());
         put(MODIFIED, &new.modified.0.to_le_bytes());
         put(LENGTHS, &lengths.to_le_bytes());
@@ -230,6 +251,9 @@ impl Cells {
     /// Frees all cells of an item.
     #[inline]
     pub(crate) fn release_item(&mut self, item: CellId) {
+        if let Some(collection) = self.collection(item) {
+            self.drop_collection(collection);
+        }
         if let Some(cell) = self.extension(item) {
             self.release(cell);
         }
@@ -249,9 +273,21 @@ impl Cells {
         }
     }
 
-    /// The length of the value.
+    /// The database of an item.
     #[inline]
-    pub fn value_bytes(&self, item: CellId) -> usize {
+    pub fn database(&self, item: CellId) -> u8 {
+        if self.u32_at(item, USES) & ELSEWHERE == 0 { 0 } else { database_of(self.tag(item)) }
+    }
+
+    /// Whether an item has its value in a [`Collection`](crate::Collection).
+    #[inline]
+    pub fn is_tree(&self, item: CellId) -> bool {
+        self.u32_at(item, USES) & TREE != 0
+    }
+
+    /// The length of what the item itself stores of its value.
+    #[inline]
+    pub fn stored_bytes(&self, item: CellId) -> usize {
         (self.u32_at(item, LENGTHS) & ((1 << VALUE_BITS) - 1)) as usize
     }
 
@@ -271,34 +307,10 @@ impl Cells {
         self.key(item).append_to(bytes);
     }
 
-    /// The value, in pieces.
+    /// The offset of the value in the chain of an item.
     #[inline]
-    pub fn value(&self, item: CellId) -> Pieces<'_> {
-        self.value_from(item, 0)
-    }
-
-    /// The value, starting at `offset`.
-    pub fn value_from(&self, item: CellId, offset: usize) -> Pieces<'_> {
-        let start = HEAD_BYTES + self.key_bytes(item) + offset;
-        self.pieces(item, start, self.value_bytes(item) - offset)
-    }
-
-    /// A part of the value.
-    #[inline]
-    pub fn value_part(&self, item: CellId, start: usize, length: usize) -> Pieces<'_> {
-        self.value_part_at(&mut Bookmark::default(), item, start, length)
-    }
-
-    /// A part of an item's value, for a reader of consecutive parts. See [`Cells::pieces_at`].
-    #[inline]
-    pub fn value_part_at(
-        &self,
-        bookmark: &mut Bookmark,
-        item: CellId,
-        start: usize,
-        length: usize,
-    ) -> Pieces<'_> {
-        self.pieces_at(bookmark, item, HEAD_BYTES + self.key_bytes(item) + start, length)
+    pub(crate) fn value_start(&self, item: CellId) -> usize {
+        HEAD_BYTES + self.key_bytes(item)
     }
 
     /// Appends a part of an item's value to a chain.
@@ -319,14 +331,20 @@ impl Cells {
 
     /// Whether `value` is the item's value.
     pub fn has_value(&self, item: CellId, value: &[u8]) -> bool {
-        self.value_bytes(item) == value.len() && are_equal(self.value(item), value)
+        self.value_bytes(item) == value.len() && self.value(item).compare(value).is_eq()
     }
 
-    /// Number of cells of the item.
+    /// Number of cells of the item, without those of a collection's elements.
+    #[inline]
+    pub fn own_cells(&self, item: CellId) -> usize {
+        item_cells(self.key_bytes(item), self.stored_bytes(item))
+            + usize::from(self.extension(item).is_some())
+    }
+
+    /// Number of cells that the item counts as.
     #[inline]
     pub fn cells_of(&self, item: CellId) -> usize {
-        item_cells(self.key_bytes(item), self.value_bytes(item))
-            + usize::from(self.extension(item).is_some())
+        self.own_cells(item) + if self.is_tree(item) { self.tree_cells(item) } else { 0 }
     }
 
     /// Whether only a snapshot in progress needs the item.

@@ -11,11 +11,13 @@ use alloc::vec::Vec;
 use base::{LogIndex, limits};
 
 use super::cells::{CellId, Cells, cells_for};
+use super::collection::{Arriving, Collection, Reindexing};
+use super::databases::{Others, Totals, WAITERS, tag_in};
 use super::deadlines::Deadlines;
 use super::history::History;
 use super::item::{Kind, NEVER, NewItem, item_cells};
 use super::leases::Binding;
-use super::lending::Moving;
+use super::lending::{Moving, Passes};
 use super::saving::Incomplete;
 use super::table::{Bucket, Table};
 use super::treap::Treap;
@@ -38,8 +40,6 @@ pub const ENTRY_CELLS_MAX: usize = {
 const ZEROS: [u8; 256] = [0; 256];
 /// `RANDOMKEY` tries this many times to find a key that is not expired.
 const RANDOM_TRIES: u64 = 64;
-/// When its random tries have failed, `RANDOMKEY` looks at this many keys in order.
-const RANDOM_ITEMS_MAX: usize = 10_000;
 
 /// A part of a new value.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +59,8 @@ pub enum Part<'a> {
     },
     /// This many zeros.
     Zeros(usize),
+    /// The elements of a collection. Such a value has no other part.
+    Tree(Collection),
 }
 
 /// What a key gets with a new value.
@@ -88,6 +90,7 @@ pub struct Keyspace {
     pub(super) stale: usize,
     /// Where moving items out of lent memory continues.
     pub(super) moving: Option<Moving>,
+    pub(super) passes: Passes,
     /// The log entry that is being applied.
     pub(super) index: LogIndex,
     /// The keys with lower tags are [ordered](super::ordering).
@@ -102,16 +105,20 @@ pub struct Keyspace {
     pub(super) has_kinds: bool,
     pub(super) deadlines: Deadlines,
     pub(super) incomplete: Option<Incomplete>,
-    /// Invariant: the number of keys and leases.
-    pub(super) len: usize,
-    /// Invariant: the number of cells of all keys.
-    pub(super) data_cells: usize,
-    /// What `data_cells` was when the current entry began.
+    pub(super) arriving: Option<Arriving>,
+    pub(super) reindexing: Option<Reindexing>,
+    /// Invariant: what the keys of all databases add up to.
+    pub(super) totals: Totals,
+    pub(super) others: Others,
+    pub(super) selected: u8,
+    /// The cells of the items that the current entry has written.
+    written_cells: usize,
+    /// Invariant: the number of references to items with trees.
+    pub(super) pinned_trees: usize,
+    /// The cells of the data when the current entry began.
     pub(super) data_cells_before_entry: usize,
     /// See [`Keyspace::set_room`].
     pub(super) room: usize,
-    /// Invariant: the size of all keys, as counted by the first release.
-    first_release_bytes: usize,
     /// Invariant: the number of cells of orphaned items.
     pub(super) orphan_cells: usize,
     /// Number of attempts to choose a random key.
@@ -136,6 +143,7 @@ impl Keyspace {
             walk: None,
             stale: 0,
             moving: None,
+            passes: Passes::default(),
             index: LogIndex(0),
             ordered_below: 0,
             order: Tree::default(),
@@ -146,11 +154,15 @@ impl Keyspace {
             has_kinds: false,
             deadlines: Deadlines::default(),
             incomplete: None,
-            len: 0,
-            data_cells: 0,
+            arriving: None,
+            reindexing: None,
+            totals: Totals::default(),
+            others: Others::default(),
+            selected: 0,
+            written_cells: 0,
+            pinned_trees: 0,
             data_cells_before_entry: 0,
             room: 0,
-            first_release_bytes: 0,
             orphan_cells: 0,
             random_tries: 0,
         })
@@ -169,14 +181,28 @@ impl Keyspace {
 
     /// The item of `key`, even if it is expired.
     pub fn item_of(&self, key: &[u8]) -> Option<CellId> {
-        self.find(tag_of(key), key, false)
+        self.item_in(self.selected, key)
     }
 
-    pub(super) fn find(&self, tag: u32, key: &[u8], is_lease: bool) -> Option<CellId> {
+    /// The item of `key` in any database, even if it is expired.
+    #[inline]
+    pub fn item_in(&self, database: u8, key: &[u8]) -> Option<CellId> {
+        self.find(database, tag_in(database, tag_of(key)), key, false)
+    }
+
+    pub(super) fn find(
+        &self,
+        database: u8,
+        tag: u32,
+        key: &[u8],
+        is_lease: bool,
+    ) -> Option<CellId> {
         let is_it = |item: &CellId| {
             self.cells.tag(*item) == tag
                 && !self.cells.is_stale(*item)
                 && (self.cells.kind(*item) == Kind::Lease) == is_lease
+                && self.cells.database(*item) == database
+                && !self.is_flushed(*item)
                 && self.cells.has_key(*item, key)
         };
         self.live.items(&self.cells, self.live.bucket_of(tag)).find(is_it)
@@ -186,16 +212,23 @@ impl Keyspace {
     /// with [`Keyspace::seal`].
     pub fn begin_entry(&mut self, index: LogIndex) {
         self.index = index;
-        self.data_cells_before_entry = self.data_cells;
+        self.data_cells_before_entry = self.totals.cells;
+        self.written_cells = 0;
     }
 
-    /// At most so many cells are needed for an item.
+    /// The cells of the items that the current entry has written, without their trees; the same number on
+    /// all nodes.
+    pub fn written_cells(&self) -> usize {
+        self.written_cells
+    }
+
+    /// At most so many cells are needed for an item of the selected database.
     #[inline]
     pub fn item_cells(&self, key_bytes: usize, value_bytes: usize) -> usize {
-        item_cells(key_bytes, value_bytes) + usize::from(self.has_order())
+        item_cells(key_bytes, value_bytes) + usize::from(self.has_order() && self.selected == 0)
     }
 
-    /// Whether there is certainly nothing but strings, without order.
+    /// Whether there is certainly nothing but strings in database 0, without order.
     pub fn is_plain(&self) -> bool {
         !self.has_kinds && !self.has_order()
     }
@@ -204,23 +237,68 @@ impl Keyspace {
     ///
     /// # Panics
     /// If there are not enough free cells. The caller only applies an entry while there are.
+    #[inline]
     pub fn put(&mut self, key: &[u8], value: &[Part<'_>], properties: Properties) {
+        self.put_in(self.selected, key, value, properties);
+    }
+
+    /// Sets a key in any database.
+    ///
+    /// # Panics
+    /// As for [`Keyspace::put`].
+    pub fn put_in(&mut self, database: u8, key: &[u8], value: &[Part<'_>], properties: Properties) {
         let Properties { kind, deadline_ms, lease } = properties;
-        self.has_kinds |= kind != Kind::String;
-        let tag = tag_of(key);
-        let length = |part: &Part<'_>| match part {
-            Part::Bytes(bytes) => bytes.len(),
-            Part::ValueOf(item) => self.cells.value_bytes(*item),
-            Part::Slice { length, .. } | Part::Zeros(length) => *length,
+        self.has_kinds |= kind != Kind::String || database > 0;
+        let tag = tag_in(database, tag_of(key));
+        let modified = self.index;
+        let new = NewItem {
+            tag,
+            database,
+            is_tree: false,
+            kind,
+            key,
+            value_bytes: 0,
+            deadline_ms,
+            modified,
         };
-        let value_bytes = value.iter().map(length).sum();
-        let new = NewItem { tag, kind, key, value_bytes, deadline_ms, modified: self.index };
+        let item = self.write_item(new, value);
+        let before = self.find(database, tag, key, false);
+        if let Some(before) = before {
+            self.take_out(before);
+        }
+        if u64::from(tag) < self.ordered_below && database == 0 {
+            self.supersede(before, item, if deadline_ms == NEVER { lease } else { 0 });
+        }
+        if let Some(before) = before {
+            self.discard(before);
+        }
+        self.written_cells += self.cells.own_cells(item);
+        self.take_in(item);
+    }
+
+    /// Stores an item with this value. It is in no table yet.
+    #[inline]
+    pub(super) fn write_item(&mut self, mut new: NewItem<'_>, value: &[Part<'_>]) -> CellId {
+        for part in value {
+            new.value_bytes += match *part {
+                Part::Bytes(bytes) => bytes.len(),
+                Part::ValueOf(item) => match self.cells.collection(item) {
+                    Some(collection) => return self.write_tree(new, collection),
+                    None => self.cells.stored_bytes(item),
+                },
+                Part::Slice { length, .. } | Part::Zeros(length) => length,
+                Part::Tree(collection) => return self.write_tree(new, collection),
+            };
+        }
+        if self.cells.garbage.is_some() {
+            self.cells.make_room(item_cells(new.key.len(), new.value_bytes));
+        }
         let (item, mut end) = self.cells.begin_item(new);
         for part in value {
             match part {
                 Part::Bytes(bytes) => self.cells.append(&mut end, bytes),
                 Part::ValueOf(other) => {
-                    let length = self.cells.value_bytes(*other);
+                    let length = self.cells.stored_bytes(*other);
                     self.cells.append_part_of(&mut end, *other, 0, length);
                 }
                 Part::Slice { item: other, start, length } => {
@@ -232,26 +310,19 @@ impl Keyspace {
                         self.cells.append(&mut end, &ZEROS[..count]);
                     }
                 }
+                Part::Tree(_) => {}
             }
         }
-        let before = self.find(tag, key, false);
-        if let Some(before) = before {
-            self.take_out(before);
-        }
-        if u64::from(tag) < self.ordered_below {
-            self.supersede(before, item, if deadline_ms == NEVER { lease } else { 0 });
-        }
-        if let Some(before) = before {
-            self.discard(before);
-        }
-        self.take_in(item);
+        item
     }
 
     /// Adds a complete item to the data.
     pub(super) fn take_in(&mut self, item: CellId) {
         self.live.link(&mut self.cells, item);
-        self.count(item, |total, one| total + one);
-        if self.cells.deadline_ms(item) != NEVER {
+        self.totals.change(Totals::of(&self.cells, item), |total, one| total + one);
+        if self.cells.database(item) > 0 {
+            self.others.account(&mut self.cells, item, true);
+        } else if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.insert(&mut self.cells, item);
         } else if self.cells.lease(item) != 0 {
             self.bind(item, Binding::Attach);
@@ -261,25 +332,19 @@ impl Keyspace {
         }
     }
 
-    fn count(&mut self, item: CellId, change: impl Fn(usize, usize) -> usize) {
-        let key_bytes = self.cells.key_bytes(item);
-        let value_bytes = self.cells.value_bytes(item);
-        self.len = change(self.len, 1);
-        self.data_cells = change(self.data_cells, self.cells.cells_of(item));
-        let cost = first_release_cost(key_bytes, value_bytes);
-        self.first_release_bytes = change(self.first_release_bytes, cost);
-    }
-
     /// Changes the deadline of a key, which leaves its lease.
     ///
     /// # Panics
     /// As for [`Keyspace::put`].
     pub fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
-        if self.is_needed_as_it_is(item) || self.has_order() || self.undo.is_some() {
+        let database = self.cells.database(item);
+        if self.is_needed_as_it_is(item) || self.has_order() || self.undo.is_some() || database > 0
+        {
             let key: Vec<u8> = self.cells.key(item).flatten().copied().collect();
             let properties = Properties { kind: self.cells.kind(item), deadline_ms, lease: 0 };
-            return self.put(&key, &[Part::ValueOf(item)], properties);
+            return self.put_in(database, &key, &[Part::ValueOf(item)], properties);
         }
+        self.written_cells += self.cells.own_cells(item);
         if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.remove(&mut self.cells, item);
         }
@@ -302,8 +367,10 @@ impl Keyspace {
     /// Undoes [`Keyspace::take_in`], except for the table.
     #[inline]
     pub(super) fn take_out(&mut self, item: CellId) {
-        self.count(item, |total, one| total - one);
-        if self.cells.deadline_ms(item) != NEVER {
+        self.totals.change(Totals::of(&self.cells, item), |total, one| total - one);
+        if self.cells.database(item) > 0 {
+            self.others.account(&mut self.cells, item, false);
+        } else if self.cells.deadline_ms(item) != NEVER {
             self.deadlines.remove(&mut self.cells, item);
         } else if self.cells.lease(item) != 0 {
             self.bind(item, Binding::Detach);
@@ -324,45 +391,15 @@ impl Keyspace {
         }
     }
 
-    /// Frees an item that was removed from its table, unless the history or replies need it.
-    pub(super) fn free(&mut self, item: CellId) {
-        if self.cells.is_past(item) {
-            self.cells.clear_stale_and_orphan(item);
-        } else if self.cells.references(item) == 0 {
-            self.cells.release_item(item);
-        } else {
-            self.cells.set_orphan(item);
-            self.orphan_cells += self.cells.cells_of(item);
-        }
-    }
-
-    /// Adds the reference of a reply. The item's value remains unchanged until [`Keyspace::unpin`].
-    #[inline]
-    pub fn pin(&mut self, item: CellId) {
-        self.cells.add_reference(item);
-    }
-
-    /// Removes the reference of a reply.
-    pub fn unpin(&mut self, item: CellId) {
-        self.cells.drop_reference(item);
-        if self.cells.is_orphan(item) && self.cells.references(item) == 0 {
-            self.orphan_cells -= self.cells.cells_of(item);
-            self.cells.release_item(item);
-        }
-    }
-
     /// Removes all keys, leases and changes. [`Keyspace::reclaim`] then frees their memory in steps.
     pub fn clear(&mut self) {
         if let Some(Incomplete { item, .. }) = self.incomplete.take() {
             self.cells.release_item(item);
         }
-        (self.deadlines, self.order, self.leases, self.leased) = Default::default();
-        if self.has_order() {
-            self.history.flush(self.index);
-        }
-        self.len = 0;
-        self.data_cells = 0;
-        self.first_release_bytes = 0;
+        self.abandon_collections();
+        self.clear_order();
+        self.totals = Totals::default();
+        self.others = Others::default();
         self.stale = 0;
         if self.live.len() > 0 {
             let table = core::mem::replace(&mut self.live, Table::new(self.cells.total()));
@@ -370,43 +407,72 @@ impl Keyspace {
         }
     }
 
-    /// The item with the earliest deadline, if it is expired at `clock_ms`.
+    /// Forgets the deadlines, the order, the leases and the changes of database 0.
+    pub(super) fn clear_order(&mut self) {
+        (self.deadlines, self.order, self.leases, self.leased) = Default::default();
+        if self.has_order() {
+            self.history.flush(self.index);
+        }
+    }
+
+    /// The next item to remove because it is expired at `clock_ms`.
     #[inline]
     pub fn first_expired(&self, clock_ms: u64) -> Option<CellId> {
-        self.deadlines.earliest_ms().filter(|at| *at <= clock_ms)?;
-        self.deadlines.first(&self.cells)
+        if self.deadlines.earliest_ms().is_some_and(|at| at <= clock_ms) {
+            return self.deadlines.first(&self.cells);
+        }
+        self.others.earliest_ms().filter(|at| *at <= clock_ms)?;
+        self.others.first_expired(&self.cells, 1..WAITERS, clock_ms)
     }
 
-    /// The keys in a bucket, including expired ones, but not those that are too long for Redis commands.
+    /// The keys of the selected database in a bucket, including expired ones, but not those that are too long
+    /// for Redis commands.
     pub fn items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
-        self.keys_and_leases(bucket).filter(|item| is_listed(&self.cells, *item))
+        self.keys_and_leases(bucket).filter(|item| self.is_listed(*item))
     }
 
-    /// The keys in a bucket, including expired and long ones.
+    /// The keys of all databases in a bucket, including expired and long ones.
     pub fn all_items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
         self.keys_and_leases(bucket).filter(|item| self.cells.kind(*item) != Kind::Lease)
     }
 
     pub(super) fn keys_and_leases(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
-        self.live.items(&self.cells, bucket).filter(|item| !self.cells.is_stale(*item))
+        let items = self.live.items(&self.cells, bucket);
+        items.filter(|item| !self.cells.is_stale(*item) && !self.is_flushed(*item))
     }
 
-    /// A random key that is not expired at `clock_ms`. `None` if there is none, or if nearly all are expired.
-    pub fn random(&mut self, clock_ms: u64) -> Option<CellId> {
+    /// Whether an item has a key that a Redis command could name in the selected database.
+    fn is_listed(&self, item: CellId) -> bool {
         let cells = &self.cells;
+        cells.kind(item) != Kind::Lease
+            && cells.key_bytes(item) <= limits::KEY_MAX_BYTES
+            && cells.database(item) == self.selected
+    }
+
+    /// A random key of the selected database that is not expired at `clock_ms`, if there is one.
+    pub fn random(&mut self, clock_ms: u64) -> Option<CellId> {
+        let tries = RANDOM_TRIES.min(self.len_of(self.selected) as u64);
+        self.random_tries += tries;
         let is_visible = |item: &CellId| {
-            !cells.is_stale(*item) && is_listed(cells, *item) && cells.deadline_ms(*item) > clock_ms
+            !self.cells.is_stale(*item)
+                && !self.is_flushed(*item)
+                && self.is_listed(*item)
+                && self.cells.deadline_ms(*item) > clock_ms
         };
-        for _ in 0..RANDOM_TRIES.min(self.live.len() as u64) {
-            self.random_tries += 1;
-            let number = siphash(clock_ms, self.random_tries, &[]) % self.live.len() as u64;
-            let item = self.live.nth(cells, number as usize).filter(is_visible);
-            if item.is_some() {
-                return item;
+        let mut start = None;
+        for attempt in self.random_tries - tries..self.random_tries {
+            let number = siphash(clock_ms, attempt + 1, &[]) % self.live.len() as u64;
+            let item = self.live.nth(&self.cells, number as usize)?;
+            if is_visible(&item) {
+                return Some(item);
             }
+            start = Some(self.live.bucket_of(self.cells.tag(item)));
         }
-        let items = self.live.used().flat_map(|bucket| self.live.items(cells, bucket));
-        items.take(RANDOM_ITEMS_MAX).find(is_visible)
+        // Most items are expired, or in other databases.
+        let after = |bucket: &Bucket| self.live.next_used(bucket + 1);
+        let buckets = core::iter::successors(start, after)
+            .chain(self.live.used().take_while(|it| Some(*it) < start));
+        buckets.flat_map(|bucket| self.live.items(&self.cells, bucket)).find(is_visible)
     }
 
     /// The table, to iterate over all keys in the order of their hashes.
@@ -414,9 +480,9 @@ impl Keyspace {
         &self.live
     }
 
-    /// Number of keys, including expired ones.
+    /// Number of keys in the databases of clients, including expired ones.
     pub fn len(&self) -> usize {
-        self.len - self.lease_count()
+        self.totals.len - self.lease_count() - self.len_of(WAITERS)
     }
 
     /// Whether there are no keys.
@@ -426,33 +492,27 @@ impl Keyspace {
 
     /// Number of keys that have a deadline.
     pub fn deadlines(&self) -> usize {
-        self.deadlines.len() - self.lease_count()
+        (0..WAITERS).map(|database| self.deadlines_of(database)).sum()
     }
 
     /// The earliest deadline.
+    #[inline]
     pub fn next_deadline_ms(&self) -> Option<u64> {
-        self.deadlines.earliest_ms()
+        match (self.deadlines.earliest_ms(), self.others.earliest_ms()) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            (one, other) => one.or(other),
+        }
     }
 
     /// Number of cells of the data.
     pub fn data_cells(&self) -> usize {
-        self.data_cells
-    }
-
-    /// Number of cells of orphaned items.
-    pub fn orphan_cells(&self) -> usize {
-        self.orphan_cells
+        self.totals.cells
     }
 
     /// The size of the data in bytes, as counted by the first release.
     pub fn first_release_bytes(&self) -> usize {
-        self.first_release_bytes
+        self.totals.first_release_bytes
     }
-}
-
-/// Whether an item has a key that a Redis command could name.
-fn is_listed(cells: &Cells, item: CellId) -> bool {
-    cells.kind(item) != Kind::Lease && cells.key_bytes(item) <= limits::KEY_MAX_BYTES
 }
 
 /// The upper half of a key's hash.

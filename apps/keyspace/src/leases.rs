@@ -55,7 +55,7 @@ impl Keyspace {
     /// The lease with this ID, even if it is expired.
     pub fn lease(&self, id: u64) -> Option<Lease> {
         let key = id.to_be_bytes();
-        self.lease_of(self.find(tag_of(&key), &key, true)?)
+        self.lease_of(self.find(0, tag_of(&key), &key, true)?)
     }
 
     /// The lease that an item is, if it is one.
@@ -87,7 +87,7 @@ impl Keyspace {
     /// The item of a parcel, even if it is expired.
     pub fn parcel(&self, id: u64) -> Option<CellId> {
         let key = parcel_key(id);
-        self.find(tag_of(&key), &key, true)
+        self.find(0, tag_of(&key), &key, true)
     }
 
     /// The number of cells of a parcel with so many bytes.
@@ -110,7 +110,16 @@ impl Keyspace {
         let tag = tag_of(key);
         let kind = Kind::Lease;
         let deadline_ms = deadline_ms.min(NEVER - 1);
-        let new = NewItem { tag, kind, key, value_bytes: value.len(), deadline_ms, modified };
+        let new = NewItem {
+            tag,
+            database: 0,
+            is_tree: false,
+            kind,
+            key,
+            value_bytes: value.len(),
+            deadline_ms,
+            modified,
+        };
         let (item, mut end) = self.cells.begin_item(new);
         self.cells.append(&mut end, value);
         self.cells.extend(item, Metadata { created: ttl, ..Metadata::default() });

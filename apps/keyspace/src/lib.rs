@@ -6,6 +6,8 @@ extern crate alloc;
 
 mod cells;
 mod checks;
+mod collection;
+mod databases;
 mod deadlines;
 mod extension;
 mod hash;
@@ -15,6 +17,7 @@ mod keyspace;
 mod leases;
 mod lending;
 mod ordering;
+mod pins;
 mod ranges;
 mod room;
 mod saving;
@@ -25,8 +28,14 @@ mod undo;
 mod walk;
 
 pub use cells::{Bookmark, CELL_BYTES, CONTENT_BYTES, CellId, Cells, Pieces};
+pub use collection::{
+    COLLECTION_MAX_BYTES, Collection, ELEMENTS_MAX, Element, Finger, ROOTS_BYTES, TRANSIENT_CELLS,
+    VALUE_ELEMENTS_MAX, VALUE_ENCODING_MAX_BYTES, Value, element_cells, netstring_bytes,
+    write_netstring,
+};
+pub use databases::{WAITERS, tag_in};
 pub use extension::Metadata;
-pub use hash::position_of;
+pub use hash::{position_of, siphash};
 pub use history::{CHANGES_MAX, Change, Revisions};
 pub use item::{Kind, NEVER, NewItem, item_cells};
 pub use keyspace::{ENTRY_CELLS_MAX, Keyspace, Part, Properties, first_release_cost, tag_of};

@@ -35,7 +35,7 @@ impl Keyspace {
 
     /// The number of keys that are not ordered yet. Each will take another cell.
     pub fn unordered(&self) -> usize {
-        self.len() - self.order.len(&self.cells)
+        self.len_of(0) - self.order.len(&self.cells)
     }
 
     /// Orders more keys, for the log entry at `index`. A key counts as created by its last write, but not
@@ -59,7 +59,7 @@ impl Keyspace {
         for (_, item) in items.into_iter().take_while(|(tag, _)| *tag < end) {
             let created = self.cells.modified(item).max(since).0;
             self.cells.extend(item, Metadata { created, version: 1, lease: 0 });
-            self.data_cells += 1;
+            self.totals.cells += 1;
             self.order.insert(&mut self.cells, item);
             tree::count(&mut self.cells, item, 1);
         }

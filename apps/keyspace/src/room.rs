@@ -6,6 +6,7 @@
 use base::limits;
 
 use super::cells::{CELL_BYTES, cells_for};
+use super::collection::TRANSIENT_CELLS;
 use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
 
 /// Enough cells for the longest request of an etcd client, and so for any item.
@@ -38,9 +39,11 @@ impl Keyspace {
     /// The number of cells that must be available before the next entry.
     pub fn cells_needed(&self) -> usize {
         // A node with less memory than the cluster's capacity must reach the entry that lowers the capacity.
-        let taken = ENTRY_CELLS_MAX + self.data_cells + self.history_cells();
+        let taken = ENTRY_CELLS_MAX + self.totals.cells + self.history_cells();
         let possible = self.cells.total().saturating_sub(taken);
-        ENTRY_CELLS_MAX + self.extra_cells(self.data_cells).min(possible)
+        let transient = if self.room > 0 { TRANSIENT_CELLS } else { 0 };
+        let extra = self.extra_cells(self.totals.cells) + transient;
+        ENTRY_CELLS_MAX + self.totals.reserve + extra.min(possible)
     }
 
     /// The number of cells that must be available to move any item, without holding up an entry.
@@ -52,6 +55,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn has_cells_for_entry(&self) -> bool {
         let available = self.cells.available();
-        available >= ENTRY_CELLS_MAX + EXTRA_CELLS_MAX || available >= self.cells_needed()
+        available >= ENTRY_CELLS_MAX + EXTRA_CELLS_MAX + TRANSIENT_CELLS + self.totals.reserve
+            || available >= self.cells_needed()
     }
 }

@@ -6,6 +6,8 @@ use base::codec::{DecodeError, Reader, Writer};
 use base::{LogIndex, limits};
 
 use super::cells::{CellId, ChainEnd};
+use super::collection::{Arriving, Collection};
+use super::databases::WAITERS;
 use super::extension::{Link, Metadata, Number};
 use super::history::{CHANGES_MAX, Change, Revisions};
 use super::item::{EXTENDED, Kind, NEVER, NewItem};
@@ -51,7 +53,7 @@ impl Lineage {
 #[derive(Debug)]
 pub(crate) struct Incomplete {
     pub(crate) item: CellId,
-    end: ChainEnd,
+    end: Option<ChainEnd>,
     pub(crate) missing_bytes: usize,
     lineage: Option<Lineage>,
 }
@@ -132,7 +134,8 @@ impl Keyspace {
         let is_lease = new.kind == Kind::Lease;
         let modified = new.modified.0;
         require(
-            lineage.is_some() == (u64::from(new.tag) < self.ordered_below) && modified < EXTENDED,
+            lineage.is_some() == (u64::from(new.tag) < self.ordered_below && new.database == 0)
+                && modified < EXTENDED,
         )?;
         require(lineage.is_some() || new.key.len() <= limits::KEY_MAX_BYTES)?;
         require(metadata.lease == 0 || new.deadline_ms == NEVER && !is_lease)?;
@@ -146,13 +149,36 @@ impl Keyspace {
         if !is_lease {
             self.history.last_written = self.history.last_written.max(modified);
         }
-        let (item, end) = self.cells.begin_item(new);
+        let (item, end) = self.begin_value(new, ended_by > 0)?;
         if lineage.is_some() {
             self.cells.extend(item, metadata);
         }
-        self.has_kinds |= new.kind != Kind::String;
+        self.has_kinds |= new.kind != Kind::String || new.database > 0;
         self.incomplete = Some(Incomplete { item, end, missing_bytes: new.value_bytes, lineage });
         Ok(())
+    }
+
+    /// Stores an item with the elements that have arrived, or one whose value is to be appended.
+    fn begin_value(
+        &mut self,
+        new: NewItem<'_>,
+        is_past: bool,
+    ) -> Result<(CellId, Option<ChainEnd>), DecodeError> {
+        require(new.database <= WAITERS && (new.database == 0 || new.kind != Kind::Lease))?;
+        if !new.is_tree {
+            require(self.arriving.is_none())?;
+            let (item, end) = self.cells.begin_item(new);
+            return Ok((item, Some(end)));
+        }
+        // The history has no elements of an oversized collection.
+        let forgotten = is_past.then(|| Collection::new(new.kind));
+        let collection = self.arriving.as_ref().map_or(forgotten, Arriving::whole);
+        let collection = collection.filter(|it| it.kind() == new.kind).ok_or(DecodeError)?;
+        let is_oversized = self.arriving.is_some() && collection.is_oversized(&self.cells);
+        require(new.kind.is_collection() && new.value_bytes == 0 && !(is_past && is_oversized))?;
+        let item = self.write_tree(new, collection);
+        self.abandon_collections();
+        Ok((item, None))
     }
 
     /// The position of a change of the snapshot, and what is known of it.
@@ -161,19 +187,25 @@ impl Keyspace {
         (position < self.history.end()).then(|| (position, self.history.at(position)))
     }
 
-    /// Appends bytes to the value of the incomplete item.
+    /// Appends bytes to the incomplete item or element.
     pub fn append(&mut self, bytes: &[u8]) {
-        if let Some(incomplete) = &mut self.incomplete {
-            self.cells.append(&mut incomplete.end, bytes);
-            incomplete.missing_bytes -= bytes.len();
+        if let Some(Incomplete { end: Some(end), missing_bytes, .. }) = &mut self.incomplete {
+            self.cells.append(end, bytes);
+            *missing_bytes -= bytes.len();
+        } else if let Some(arriving) = &mut self.arriving {
+            arriving.append(&mut self.cells, bytes);
         }
     }
 
-    /// Adds the incomplete item, because its value is complete now.
+    /// Adds the incomplete item or element, because all of its bytes have arrived.
     ///
     /// # Errors
-    /// If its key had another item at the same time. The keyspace must be [reset](Self::reset) then.
+    /// If its key had another item at the same time, or if the element is malformed. The keyspace must be
+    /// [reset](Self::reset) then.
     pub fn complete(&mut self) -> Result<(), DecodeError> {
+        if let Some(arriving) = &mut self.arriving {
+            return arriving.complete(&mut self.cells).ok_or(DecodeError);
+        }
         let Some(Incomplete { item, lineage, .. }) = self.incomplete.take() else { return Ok(()) };
         match lineage {
             None => {}
@@ -207,6 +239,7 @@ impl Keyspace {
     /// # Errors
     /// If they do not form a history.
     pub fn complete_history(&mut self) -> Result<(), DecodeError> {
+        require(self.arriving.is_none())?;
         let cells = &self.cells;
         let Revisions { current, dropped, .. } = self.history.revisions;
         let mut last = dropped.saturating_add(1);

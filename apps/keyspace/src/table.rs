@@ -8,6 +8,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::cells::{CellId, Cells};
+use super::databases::DATABASE_BITS;
 
 /// A page has 2 to the power of this many buckets: 4 KiB of links.
 const PAGE_BITS: u32 = 10;
@@ -39,7 +40,8 @@ pub type Bucket = usize;
 impl Table {
     /// Creates an empty table for a state machine with this many cells.
     pub fn new(cells: usize) -> Table {
-        let bits = (cells / CELLS_PER_BUCKET).max(PAGE_BUCKETS).ilog2();
+        let bits =
+            (cells / CELLS_PER_BUCKET).max(PAGE_BUCKETS).ilog2().min(u32::BITS - DATABASE_BITS);
         Table { pages: vec![Page::default(); 1 << (bits - PAGE_BITS)], bits, items: 0 }
     }
 

@@ -11,12 +11,16 @@ use core::ops::Range;
 use base::LogIndex;
 
 use super::cells::CellId;
+use super::databases::{Flushes, is_flushed_by};
 use super::deadlines::compare_positions;
 use super::keyspace::Keyspace;
 use super::table::{Bucket, Table};
 
 /// Maximum number of tables that are set aside. Further entries wait until their memory is freed.
 const FLUSHED_MAX: usize = 32;
+
+/// Freeing so many cells of a tree counts like freeing one item.
+const CELLS_PER_RECLAIMED_ITEM: usize = 64;
 
 /// A table that was replaced by an empty one (`FLUSHALL`). Its items are freed one by one.
 #[derive(Debug)]
@@ -39,6 +43,8 @@ pub struct Walk {
     is_open: bool,
     /// The last log entry whose effects the walk sees.
     last: LogIndex,
+    /// The flushes up to that entry.
+    flushes: Flushes,
     /// The walk was aborted, but there are still stale items to free.
     is_abandoned: bool,
     pub(super) past: Past,
@@ -73,6 +79,7 @@ impl Keyspace {
             waiting,
             is_open: false,
             last,
+            flushes: self.others.flushes,
             is_abandoned: false,
             past: Past {
                 ordered_below: self.ordered_below,
@@ -154,7 +161,9 @@ impl Keyspace {
         walk.is_open = true;
         if !walk.is_abandoned {
             let cells = &self.cells;
-            let is_seen = |item: &CellId| cells.modified(*item) <= walk.last;
+            let is_seen = |item: &CellId| {
+                cells.modified(*item) <= walk.last && !is_flushed_by(&walk.flushes, cells, *item)
+            };
             // A bucket has few items, and the library's sort takes 7 KiB of the image.
             for item in table.items(cells, bucket).filter(is_seen) {
                 let is_later = |other: &CellId| compare_positions(cells, *other, item).is_gt();
@@ -202,7 +211,11 @@ impl Keyspace {
     /// Whether [`Keyspace::reclaim`] can free memory.
     #[inline]
     pub fn can_reclaim(&self) -> bool {
-        self.has_items_to_free() || self.can_free_change()
+        self.has_items_to_free()
+            || self.can_free_change()
+            || self.cells.garbage.is_some()
+            || self.others.sweep.is_some()
+            || self.reindexing.is_some()
     }
 
     #[inline]
@@ -217,6 +230,9 @@ impl Keyspace {
         if self.can_free_change() {
             self.free_changes(items_max);
         }
+        self.reindex_more();
+        self.sweep(items_max);
+        self.cells.collect(items_max * CELLS_PER_RECLAIMED_ITEM);
         let mut left = items_max;
         while left > 0 && self.has_items_to_free() {
             left -= 1;
@@ -257,6 +273,6 @@ impl Keyspace {
     /// Whether there is enough memory for any log entry. If not, entries wait until memory is freed.
     #[inline]
     pub fn has_room_for_entry(&self) -> bool {
-        self.has_cells_for_entry() && self.flushed.len() < FLUSHED_MAX
+        self.has_cells_for_entry() && self.flushed.len() < FLUSHED_MAX && self.reindexing.is_none()
     }
 }

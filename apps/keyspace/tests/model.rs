@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::codec::{Reader, Writer};
 use base::{LogIndex, Prng};
 use keyspace::{
-    CellId, ENTRY_CELLS_MAX, Keys, Keyspace, Kind, Lineage, Metadata, NEVER, NewItem, Part, Pieces,
+    CellId, ENTRY_CELLS_MAX, Keys, Keyspace, Kind, Lineage, Metadata, NEVER, NewItem, Part,
     Properties, tag_of,
 };
 
@@ -14,10 +14,8 @@ const CAPACITY: usize = 2_000;
 
 type State = BTreeMap<Vec<u8>, (Vec<u8>, u64, Metadata)>;
 
-fn copy(pieces: Pieces<'_>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    pieces.append_to(&mut bytes);
-    bytes
+fn copy<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    pieces.flatten().copied().collect()
 }
 
 fn describe(keyspace: &Keyspace, item: CellId) -> (Vec<u8>, (Vec<u8>, u64, Metadata)) {
@@ -177,8 +175,16 @@ fn copy_item(from: &mut Keyspace, to: &mut Keyspace) -> bool {
     let kind = cells.kind(item);
     let deadline_ms = cells.deadline_ms(item);
     let modified = cells.modified(item);
-    let new =
-        NewItem { tag: tag_of(key), kind, key, value_bytes: value.len(), deadline_ms, modified };
+    let new = NewItem {
+        tag: tag_of(key),
+        database: 0,
+        is_tree: false,
+        kind,
+        key,
+        value_bytes: value.len(),
+        deadline_ms,
+        modified,
+    };
     to.begin(new, lineage).unwrap();
     to.append(&value);
     to.complete().unwrap();

@@ -19,6 +19,11 @@ impl Matcher {
         Matcher { steps_left: steps }
     }
 
+    /// What is left of the budget.
+    pub fn steps_left(&self) -> u64 {
+        self.steps_left
+    }
+
     /// Whether the whole `text` matches `pattern`.
     pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> Result<bool, Exhausted> {
         let mut p = 0;

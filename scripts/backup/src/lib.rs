@@ -44,6 +44,7 @@ pub use file::Backup;
 pub use founding::{NewCluster, Shape};
 pub use in_place::{Beginning, InPlace, Plan};
 pub use keys::Keys;
+pub use kv::Reading;
 pub use manifest::{Contents, INDEX_GAP, ImageSummary, LedgerSummary, Link, Manifest};
 pub use master_key::{MasterKey, PublicKey};
 pub use overwriting::NotEmpty;

@@ -77,10 +77,12 @@ impl LongRange {
         let machine = turn.kv.machine();
         let range = Range::decode(&self.request)?;
         let mut is_enough = false;
+        let mut checked = Ok(());
         step(machine, &range, self.revision, &mut self.cursor, &mut |item| {
             self.count += 1;
             if self.matches <= range.limit && range.admits(machine, item) {
                 if self.matches < range.limit {
+                    checked = checked.and(range.check_value(machine, item));
                     self.bytes += range.pair(machine, item).bytes();
                 }
                 self.matches += 1;
@@ -89,6 +91,7 @@ impl LongRange {
                 self.known_count.is_some() && (self.matches > range.limit || range.is_count_only);
             is_enough
         });
+        checked?;
         Error::TooMuchWork.unless(self.bytes < i32::MAX as usize)?;
         if let Some(mut head) = self.head.take_if(|_| is_enough || self.cursor.is_none()) {
             let count = self.known_count.unwrap_or(self.count) as u64;

@@ -275,6 +275,7 @@ fn read(turn: &mut Turn<'_>, request: &[u8]) -> Result<Task, Stop> {
                     let long = LongRange::new(turn, request, &range, revision);
                     return Ok(Task::LongRange(Box::new(long)));
                 };
+                range.check_values(machine, &found)?;
                 turn.work += work;
                 turn.await_memory(bytes)?;
                 range.write(turn.machine(), &found, &mut out);

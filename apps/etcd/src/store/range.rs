@@ -63,6 +63,16 @@ impl Range<'_> {
         !self.is_count_only && (!self.is_filtered() || passes())
     }
 
+    /// Fails if the response would need the value of a collection that is too large to have one.
+    pub(crate) fn check_value(&self, machine: &KvMachine, item: CellId) -> Result<(), Error> {
+        Error::Oversized.unless(self.is_keys_only || !machine.keyspace().cells().is_oversized(item))
+    }
+
+    /// [Checks](Self::check_value) all selected keys.
+    pub(crate) fn check_values(&self, machine: &KvMachine, found: &Selection) -> Result<(), Error> {
+        found.items.iter().try_for_each(|item| self.check_value(machine, *item))
+    }
+
     pub(crate) fn pair(&self, machine: &KvMachine, item: CellId) -> Pair {
         let pair = Pair::of(machine, item);
         if self.is_keys_only { pair.without_value() } else { pair }

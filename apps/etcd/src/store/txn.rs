@@ -221,7 +221,9 @@ impl<'a> Plan<'a> {
             ..*range
         };
         self.spend(wider.work(machine))?;
-        self.response_bytes += wider.bytes(machine, &wider.select(machine));
+        let found = wider.select(machine);
+        wider.check_values(machine, &found)?;
+        self.response_bytes += wider.bytes(machine, &found);
         for PlannedPut { key, cells, .. } in &self.puts {
             if range.keys.include(&|bound| (*key).cmp(bound)) {
                 self.response_bytes += cells * CELL_BYTES;

@@ -1,56 +1,46 @@
-//! Hashes, sorted sets and lists, as functions from a value and arguments to a reply and a new value.
+//! The commands for hashes, sets, sorted sets and lists.
 //!
-//! A collection is one value of the store (see [`packed`]), so a command takes time in proportion to its
-//! size.
+//! A command opens [collections](collection::Collection) in a [`Workspace`], and saves those that it has
+//! changed. It does not know whether they are [packed] values or trees.
 
+mod algebra;
+mod arguments;
+mod collection;
+mod editing;
+mod gathered;
 mod hash;
 mod list;
+mod listing;
+mod order;
 mod packed;
+mod pops;
 mod ranges;
 mod readings;
+mod sampling;
+mod scan;
+mod score;
+mod set;
+mod sort;
 mod sorted_set;
+mod workspace;
 
 use alloc::vec::Vec;
-use core::ops::Range;
 
 use bytes::Bytes;
 use keyspace::Kind;
 
-use crate::command::{Call, CommandError, ValueType, integer, scan_options};
-use crate::glob::Matcher;
+use crate::command::{CommandError, ValueType};
 use crate::machine::Event;
-use crate::resp::{Reply, parse_u64};
-use packed::Packed;
-pub use packed::{ELEMENTS_MAX, order};
+use crate::resp::Reply;
+use collection::Collection;
+pub use listing::{Listing, Output, Shape};
+pub use order::order;
+pub use pops::timeout_ms;
 pub use readings::{Reading, readings};
+pub use workspace::{Change, Content, Rules, STEPS_MAX, Usage, Workspace};
 
-/// `HSCAN` and `ZSCAN` may compare each byte of a collection with the pattern this often.
-const PATTERN_STEPS_PER_BYTE: u64 = 4;
-/// A collection counts as so many bytes larger for matching, so that a small one allows a long pattern.
-const PATTERN_EXTRA_BYTES: u64 = 1024;
-
-/// The collection, or why there is none. Redis reports most invalid arguments before that.
-type Stored<'a> = Result<Packed<'a>, CommandError>;
-
-/// What a command has done.
-pub struct Outcome {
-    pub reply: Reply,
-    /// `None` if the collection stays as it is.
-    pub change: Option<Change>,
-}
-
-/// How a command has changed a collection.
-pub struct Change {
-    /// The new value, which is empty if the key is to be deleted.
-    pub value: Vec<u8>,
-    pub event: Event,
-}
-
-impl From<Reply> for Outcome {
-    fn from(reply: Reply) -> Outcome {
-        Outcome { reply, change: None }
-    }
-}
+/// The result of a command. After an error, its changes are discarded.
+type Executed = Result<Output, CommandError>;
 
 /// The type that clients see for an item of this kind. A lease is not a key, and has none.
 pub fn type_of(kind: Kind) -> Option<ValueType> {
@@ -59,125 +49,106 @@ pub fn type_of(kind: Kind) -> Option<ValueType> {
         Kind::Hash => Some(ValueType::Hash),
         Kind::SortedSet => Some(ValueType::SortedSet),
         Kind::List => Some(ValueType::List),
+        Kind::Set => Some(ValueType::Set),
         Kind::Lease => None,
     }
 }
 
-/// The kind of value that a command is for.
-pub fn kind_of(call: &Call) -> Kind {
-    match call.spec.group {
+/// Executes the command of a workspace. One that would block does not.
+pub fn execute(work: &Workspace<'_>) -> Executed {
+    let name = work.call.name();
+    let (key, args) = (work.call.key(), &work.call.words[2..]);
+    let kind = match work.call.spec.group {
         "hash" => Kind::Hash,
         "list" => Kind::List,
-        _ => Kind::SortedSet,
-    }
-}
-
-/// Executes a command on a value, which is empty for a missing key, and `None` if it is of another kind.
-pub fn execute(call: &Call, value: Option<&[u8]>) -> Result<Outcome, CommandError> {
-    let kind = kind_of(call);
-    let name = call.spec.name;
-    let args = &call.words[2..];
-    let stored = value.ok_or(CommandError::WrongType);
-    let stored = stored.and_then(|bytes| Packed::decode(bytes, kind != Kind::List));
+        "set" => Kind::Set,
+        "sorted-set" => Kind::SortedSet,
+        _ => return sort::execute(work, key, args),
+    };
     match (name, kind) {
-        ("hlen" | "zcard", _) => Ok(Reply::count(stored?.len()).into()),
-        ("hscan" | "zscan", _) => Ok(scan(stored, args)?.into()),
-        ("hdel", _) => remove(&stored?, args, Event::HDel),
-        ("zrem", _) => remove(&stored?, args, Event::ZRem),
-        (_, Kind::Hash) => hash::execute(name, stored, args),
-        (_, Kind::List) => list::execute(name, stored, args),
-        _ => sorted_set::execute(name, stored, args),
+        ("hlen" | "llen" | "scard" | "zcard", _) => count(work.open(key, kind)?.len()),
+        ("hscan" | "sscan" | "zscan", _) => scan::execute(work, key, kind, args),
+        ("hrandfield" | "srandmember" | "zrandmember", _) => sampling::show(work, key, kind, args),
+        ("hdel", _) => remove(work.open(key, kind)?, args, &[Event::HDel]),
+        ("srem", _) => remove(work.open(key, kind)?, args, &[Event::SRem]),
+        ("zrem", _) => remove(work.open(key, kind)?, args, &[Event::ZRem]),
+        (_, Kind::Hash) => hash::execute(work, name, key, args),
+        (_, Kind::List) => list::execute(work, name, key, args),
+        (_, Kind::Set) => set::execute(work, name, key, args),
+        _ => sorted_set::execute(work, name, key, args),
     }
 }
 
-/// A reply with a copy of the bytes, so that it does not keep the whole collection in memory.
-#[inline(never)]
-fn bulk(bytes: &[u8]) -> Reply {
-    Reply::Bulk(Bytes::copy_from_slice(bytes))
+fn count(count: usize) -> Executed {
+    Ok(Reply::count(count).into())
 }
 
-fn remove(packed: &Packed<'_>, names: &[Bytes], event: Event) -> Result<Outcome, CommandError> {
-    let hits = packed.locate(names, 1)?.hits;
-    if hits.is_empty() {
-        return Ok(Reply::Integer(0).into());
+fn remove(mut from: Collection<'_, '_>, names: &[Bytes], events: &'static [Event]) -> Executed {
+    from.expect(names.len())?;
+    let mut removed = 0;
+    for name in names {
+        removed += usize::from(from.remove(name)?);
     }
-    let mut edit = packed.edit();
-    for hit in &hits {
-        edit.remove(hit.place..hit.place + 1);
+    if removed > 0 {
+        from.save(events)?;
     }
-    edit.finish(Reply::count(hits.len()), event)
+    count(removed)
 }
 
 /// The values of these names, or nil.
-fn values_of(
-    packed: &Packed<'_>,
-    names: &[Bytes],
-    wrap: fn(&[u8]) -> Reply,
-) -> Result<Reply, CommandError> {
-    let located = packed.locate(names, 1)?;
+fn values_of(mut from: Collection<'_, '_>, names: &[Bytes], wrap: fn(Bytes) -> Reply) -> Executed {
+    from.expect(names.len())?;
     let mut replies = Vec::with_capacity(names.len());
-    let mut left = base::limits::VALUE_MAX_BYTES;
-    for at in 0..names.len() {
-        let value = located.place_of(at).map(|place| packed.element(place).1);
-        // A name may be repeated.
-        left = left.checked_sub(value.map_or(0, <[u8]>::len)).ok_or(CommandError::Other(
-            "ERR the values have more than 1 MiB: ask for fewer fields",
-        ))?;
+    let mut left = keyspace::VALUE_ENCODING_MAX_BYTES;
+    for name in names {
+        let value = from.value_of(name);
+        left = left.checked_sub(value.as_ref().map_or(0, Bytes::len)).ok_or(
+            CommandError::Other("ERR the values have more than 1 MiB: ask for fewer fields"),
+        )?;
         replies.push(value.map_or(Reply::Nil, wrap));
     }
-    Ok(Reply::Array(replies))
-}
-
-/// Returns all matches at once, as Redis does for small collections. A page would cost nearly as much.
-fn scan(stored: Stored<'_>, args: &[Bytes]) -> Result<Reply, CommandError> {
-    parse_u64(&args[0]).ok_or(CommandError::Cursor)?;
-    let packed = stored?;
-    let mut found = Vec::new();
-    if packed.len() > 0 {
-        let options = scan_options(args)?;
-        if options.kind.is_some() {
-            return Err(CommandError::Syntax);
-        }
-        let mut matcher = Matcher::new(
-            PATTERN_STEPS_PER_BYTE * (packed.size_bytes() as u64 + PATTERN_EXTRA_BYTES),
-        );
-        for (name, value) in (0..packed.len()).map(|place| packed.element(place)) {
-            let verdict = matcher.matches(options.pattern.as_deref().unwrap_or(b"*"), name);
-            if verdict.map_err(|_| CommandError::Other("ERR the pattern is too much work"))? {
-                found.extend([bulk(name), bulk(value)]);
-            }
-        }
-        found.shrink_to_fit();
-    }
-    Ok(Reply::Array([Reply::text("0"), Reply::Array(found)].into()))
-}
-
-/// The first and the last position of a range.
-fn positions(args: &[Bytes]) -> Result<[i64; 2], CommandError> {
-    Ok([integer(&args[0])?, integer(&args[1])?])
-}
-
-/// The places between two positions, both included. Negative ones count from the end.
-fn between([first, last]: [i64; 2], length: usize) -> Range<usize> {
-    let absolute = |position: i64| if position < 0 { position + length as i64 } else { position };
-    let end = absolute(last).saturating_add(1).clamp(0, length as i64);
-    absolute(first).clamp(0, end) as usize..end as usize
+    Ok(Reply::Array(replies).into())
 }
 
 #[cfg(test)]
 mod tests {
+    use keyspace::{Keyspace, Part, Properties};
     use proptest::prelude::*;
 
+    use super::*;
     use crate::command::{Call, TABLE};
 
+    fn run(keyspace: &mut Keyspace, call: &Call, has_trees: bool) {
+        let rules = Rules {
+            clock_ms: 0,
+            has_trees,
+            is_alone: true,
+            cells_max: 1_000,
+            is_nearly_full: false,
+            seed: 0,
+        };
+        let work = Workspace::new(call, keyspace, rules, Usage::default());
+        let _ = execute(&work);
+    }
+
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
         /// A damaged snapshot may contain anything: no netstrings, repeated names, or no order.
         #[test]
-        fn no_value_causes_a_panic(value in "(1:[0-3a],){0,12}([0-9:,]{0,24})?", words in "[0-3]{6}") {
-            for spec in TABLE.iter().filter(|it| ["hash", "list", "sorted-set"].contains(&it.group)) {
-                for count in (2..=6).filter(|count| spec.accepts(*count)) {
+        fn no_value_causes_a_panic(value in "(1:[0-3a],){0,12}([0-9:,]{0,24})?", words in "[0-3]{7}") {
+            let mut keyspace = Keyspace::new(4_096).unwrap();
+            let kinds = [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet];
+            for (kind, key) in kinds.into_iter().zip(["0", "1", "2", "3"]) {
+                let properties = Properties { kind, ..Properties::PLAIN };
+                keyspace.put(key.as_bytes(), &[Part::Bytes(value.as_bytes())], properties);
+            }
+            for spec in TABLE.iter().filter(|it| it.is_for_collections()) {
+                for count in (2..=7).filter(|count| spec.accepts(*count)) {
                     let words = words.bytes().take(count).map(|it| vec![it].into()).collect();
-                    let _ = super::execute(&Call { spec, words }, Some(value.as_bytes()));
+                    let call = Call { spec, words };
+                    run(&mut keyspace, &call, false);
+                    run(&mut keyspace, &call, true);
                 }
             }
         }

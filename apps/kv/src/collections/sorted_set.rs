@@ -1,63 +1,34 @@
-//! Commands for sorted sets. IEEE 754 defines the sum of two scores, so all nodes compute the same one.
+//! Commands for sorted sets that concern members by name.
 
-use alloc::string::String;
 use alloc::vec::Vec;
-use alloc::{format, vec};
-use core::cmp::Ordering;
 
 use bytes::Bytes;
+use keyspace::Kind;
 
-use super::packed::{Edit, Located};
-use super::{Outcome, Packed, Stored, order, ranges, values_of};
+use super::score::{format_score, parse_score, score_of};
+use super::{Executed, Workspace, algebra, pops, ranges, values_of};
 use crate::command::{CommandError, DecimalError, lower};
 use crate::machine::Event;
 use crate::resp::Reply;
 
-/// Longer texts take long to round correctly.
-const SCORE_MAX_BYTES: usize = 128;
-
-pub fn execute(name: &str, stored: Stored<'_>, args: &[Bytes]) -> Result<Outcome, CommandError> {
-    let reply = match name {
-        "zadd" | "zincrby" => return add(stored, args, name == "zincrby"),
-        "zscore" => stored?.value_of(&args[0]).map_or(Reply::Nil, double),
-        "zmscore" => values_of(&stored?, args, double)?,
+pub fn execute(work: &Workspace<'_>, name: &'static str, key: &Bytes, args: &[Bytes]) -> Executed {
+    let open = || work.open(key, Kind::SortedSet);
+    match name {
+        "zadd" | "zincrby" => add(work, key, args, name == "zincrby"),
+        "zscore" => Ok(open()?.value_of(&args[0]).map_or(Reply::Nil, Reply::Double).into()),
+        "zmscore" => values_of(open()?, args, Reply::Double),
         "zrank" | "zrevrank" => {
-            let packed = stored?;
-            let rank = |place| if name == "zrank" { place } else { packed.len() - 1 - place };
-            packed.place_of(&args[0]).map(rank).map_or(Reply::Nil, Reply::count)
+            let set = open()?;
+            let rank = |place| if name == "zrank" { place } else { set.len() - 1 - place };
+            Ok(set.place_of(&args[0]).map(rank).map_or(Reply::Nil, Reply::count).into())
         }
-        _ => return ranges::execute(name, stored, args),
-    };
-    Ok(reply.into())
-}
-
-pub fn double(text: &[u8]) -> Reply {
-    Reply::Double(Bytes::copy_from_slice(text))
-}
-
-/// A score, which is never NaN, and only infinite if the text says so.
-#[inline(never)]
-pub fn parse_score(text: &[u8]) -> Option<f64> {
-    let score: f64 =
-        str::from_utf8(text).ok().filter(|it| it.len() <= SCORE_MAX_BYTES)?.parse().ok()?;
-    (score.is_finite() || score.is_infinite() && !text.iter().any(u8::is_ascii_digit))
-        .then_some(score)
-}
-
-/// The score of an element. One that is damaged counts as 0.
-pub fn score_of(text: &[u8]) -> f64 {
-    parse_score(text).unwrap_or(0.0)
-}
-
-/// The fewest digits that identify a score, with an exponent where `%.17g` has one.
-fn format_score(score: f64) -> String {
-    if score == 0.0 || score.is_infinite() || (1e-4..1e17).contains(&score.abs()) {
-        return format!("{score}");
+        "zpopmin" | "zpopmax" | "bzpopmin" | "bzpopmax" | "zmpop" | "bzmpop" => {
+            pops::execute(work, name, Kind::SortedSet)
+        }
+        "zunion" | "zunionstore" | "zinter" | "zinterstore" | "zintercard" | "zdiff"
+        | "zdiffstore" => algebra::execute(work, name, Kind::SortedSet),
+        _ => ranges::execute(work, name, key, args),
     }
-    let text = format!("{score:e}");
-    let (digits, exponent) = text.split_once('e').unwrap_or_default();
-    let (sign, size) = exponent.strip_prefix('-').map_or(('+', exponent), |size| ('-', size));
-    format!("{digits}e{sign}{size:0>2}")
 }
 
 /// The options of `ZADD`.
@@ -111,57 +82,32 @@ impl Options {
     }
 }
 
-fn add(stored: Stored<'_>, args: &[Bytes], incr: bool) -> Result<Outcome, CommandError> {
+fn add(work: &Workspace<'_>, key: &Bytes, args: &[Bytes], incr: bool) -> Executed {
     let (options, pairs) = Options::parse(args, incr)?;
-    let mut given = Vec::with_capacity(pairs.len() / 2);
-    for pair in pairs.chunks(2) {
-        given.push(parse_score(&pair[0]).ok_or(DecimalError::Malformed)?);
+    let (pairs, _) = pairs.as_chunks();
+    let mut given = Vec::with_capacity(pairs.len());
+    for [score, _] in pairs {
+        given.push(parse_score(score).ok_or(DecimalError::Malformed)?);
     }
-    let packed = stored?;
-    let located = packed.locate(&pairs[1..], 2)?;
-    let mut scores = vec![None; given.len()];
+    let mut set = work.open(key, Kind::SortedSet)?;
+    set.expect(pairs.len())?;
     let mut count = 0;
+    let mut is_changed = false;
     let mut last = None;
-    for (at, given) in given.into_iter().enumerate() {
-        let changed = &mut scores[located.first_of(at)];
-        let old = changed.or_else(|| Some(score_of(packed.element(located.place_of(at)?).1)));
+    for ([_, member], given) in pairs.iter().zip(given) {
+        let old = set.value_of(member).map(|text| score_of(&text));
         last = options.apply(old, given)?;
-        if last.is_some() && last != old {
-            *changed = last;
+        if let Some(score) = last.filter(|_| last != old) {
+            set.put_scored(member, score, format_score(score).as_bytes())?;
+            is_changed = true;
             count += i64::from(old.is_none() || options.ch);
         }
     }
-    let (reply, event) = match options.incr {
-        true => (last.map_or(Reply::Nil, |it| double(format_score(it).as_bytes())), Event::ZIncr),
-        false => (Reply::Integer(count), Event::ZAdd),
-    };
-    if scores.iter().all(Option::is_none) {
-        return Ok(reply.into());
+    if is_changed {
+        set.save(if options.incr { &[Event::ZIncr] } else { &[Event::ZAdd] })?;
     }
-    rescore(&packed, &located, pairs, &scores).finish(reply, event)
-}
-
-/// Moves the members that have a new score to their places.
-fn rescore<'a>(
-    packed: &'a Packed<'a>,
-    located: &Located,
-    pairs: &[Bytes],
-    scores: &[Option<f64>],
-) -> Edit<'a> {
-    let new = |at: usize| (scores[at], &pairs[2 * at + 1][..]);
-    let compare = |one, other| new(one).partial_cmp(&new(other)).unwrap_or(Ordering::Equal);
-    let mut moved = located.hits.iter().filter(|hit| scores[hit.first].is_some()).peekable();
-    let mut edit = packed.edit();
-    for at in order(scores.len(), &compare) {
-        let (Some(score), member) = new(at) else { continue };
-        let place = packed.count_before(&|other, text| (score_of(text), other) < (score, member));
-        while let Some(old) = moved.next_if(|old| old.place < place) {
-            edit.remove(old.place..old.place + 1);
-        }
-        edit.insert(place, &[member, format_score(score).as_bytes()]);
-    }
-    for old in moved {
-        edit.remove(old.place..old.place + 1);
-    }
-    edit
+    Ok(match options.incr {
+        true => last.map_or(Reply::Nil, |it| Reply::Double(format_score(it).into())).into(),
+        false => Reply::Integer(count).into(),
+    })
 }

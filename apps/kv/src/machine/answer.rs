@@ -6,9 +6,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use keyspace::{Bookmark, CELL_BYTES, CellId, Pieces};
+use keyspace::{Bookmark, CELL_BYTES, CellId, Collection, Value};
 
 use super::KvMachine;
+use crate::collections::Listing;
 use crate::resp::Reply;
 
 /// A reference that keeps an item unchanged in memory. Dropping it has no effect: every reference must be
@@ -42,6 +43,14 @@ pub struct List {
     pub items: Vec<Option<Pinned>>,
 }
 
+/// Elements of a large collection.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Elements {
+    pub(super) item: Pinned,
+    /// Which elements, and what the reply has of them.
+    pub listing: Listing,
+}
+
 /// The result of a command.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "an answer may hold items, which are to be given back"]
@@ -52,11 +61,25 @@ pub enum Answer {
     Value(Pinned),
     /// Keys or values of several items.
     List(Box<List>),
+    /// Elements of an item.
+    Elements(Box<Elements>),
 }
 
 impl From<Reply> for Answer {
     fn from(reply: Reply) -> Answer {
         Answer::Reply(reply)
+    }
+}
+
+impl Elements {
+    /// The reference to the item.
+    pub fn item(&self) -> &Pinned {
+        &self.item
+    }
+
+    /// Memory used by the answer, in bytes, without the item.
+    pub fn size_bytes(&self) -> usize {
+        size_of::<Elements>() + self.listing.key.as_ref().map_or(0, |key| key.len())
     }
 }
 
@@ -71,6 +94,7 @@ impl Answer {
         match self {
             Answer::Reply(reply) => reply.size_bytes(),
             Answer::Value(_) => size_of::<Answer>(),
+            Answer::Elements(elements) => elements.size_bytes(),
             Answer::List(list) => {
                 size_of::<List>() + list.items.len() * size_of::<Option<Pinned>>()
             }
@@ -82,6 +106,7 @@ impl Answer {
         let (value, list) = match self {
             Answer::Reply(_) => (None, None),
             Answer::Value(value) => (Some(value), None),
+            Answer::Elements(elements) => (Some(&elements.item), None),
             Answer::List(list) => (None, Some(list.items.iter().flatten())),
         };
         value.into_iter().chain(list.into_iter().flatten())
@@ -105,10 +130,10 @@ impl KvMachine {
         field: Field,
         offset: usize,
         bookmark: &mut Bookmark,
-    ) -> Pieces<'_> {
+    ) -> Value<'_> {
         let cells = self.keyspace.cells();
         match field {
-            Field::Key => cells.key_from(item.item, offset),
+            Field::Key => cells.key_from(item.item, offset).into(),
             Field::Value => {
                 let start = item.start as usize;
                 let length = item.length as usize;
@@ -122,9 +147,33 @@ impl KvMachine {
     pub fn orphan_bytes_of(&self, item: &Pinned) -> usize {
         let cells = self.keyspace.cells();
         match cells.is_orphan(item.item) {
-            true => cells.cells_of(item.item) * CELL_BYTES / cells.references(item.item) as usize,
+            true => cells.own_cells(item.item) * CELL_BYTES / cells.references(item.item) as usize,
             false => 0,
         }
+    }
+
+    /// At most how much memory the old version of a large collection takes that a reply keeps, in bytes.
+    pub fn outdated_bytes_of(&self, item: &Pinned) -> usize {
+        self.keyspace.outdated_cells(item.item) * CELL_BYTES
+    }
+
+    /// The collection that has these elements.
+    pub fn collection_of(&self, elements: &Elements) -> Collection {
+        self.keyspace.cells().collection(elements.item.item).expect("only trees are listed")
+    }
+
+    /// The memory that [`resolve`](Self::resolve) needs for copies, in bytes.
+    pub(super) fn referenced_bytes(&self, answer: &Answer) -> usize {
+        let field = match answer {
+            Answer::Elements(elements) => {
+                return elements
+                    .listing
+                    .size_bytes(self.keyspace.cells(), self.collection_of(elements));
+            }
+            Answer::List(list) => list.field,
+            Answer::Reply(_) | Answer::Value(_) => Field::Value,
+        };
+        answer.items().map(|item| self.length_of(item, field)).sum()
     }
 
     /// Releases an answer that is no longer needed.
@@ -163,6 +212,9 @@ impl KvMachine {
         let reply = match answer {
             Answer::Reply(reply) => return reply,
             Answer::Value(ref value) => copy(value, Field::Value),
+            Answer::Elements(ref elements) => {
+                elements.listing.copy(self.keyspace.cells(), self.collection_of(elements))
+            }
             Answer::List(ref list) => {
                 let item = |item: &Option<Pinned>| {
                     item.as_ref().map_or(Reply::Nil, |item| copy(item, list.field))
@@ -180,6 +232,10 @@ impl KvMachine {
 
     pub(super) fn pin(&mut self, item: CellId) -> Pinned {
         self.pin_part(item, 0..self.keyspace.cells().value_bytes(item))
+    }
+
+    pub(super) fn pin_elements(&mut self, item: CellId, listing: Listing) -> Answer {
+        Answer::Elements(Box::new(Elements { item: self.pin_part(item, 0..0), listing }))
     }
 
     /// A reference to a part of a value.

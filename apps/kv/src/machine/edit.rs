@@ -62,35 +62,68 @@ impl KvMachine {
         Answer::Value(value)
     }
 
-    pub(super) fn transfer(&mut self, from: &Bytes, to: &Bytes, mode: Transfer) -> Reply {
-        let (removes, replaces) = match mode {
-            Transfer::Rename => (true, true),
-            Transfer::RenameNx => (true, false),
-            Transfer::Copy => (false, false),
-            Transfer::CopyReplace => (false, true),
+    /// `RENAME`, `COPY` and `MOVE`. `to` is in the selected database unless `database` names another one.
+    pub(super) fn transfer(
+        &mut self,
+        from: &Bytes,
+        to: &Bytes,
+        mode: Transfer,
+        database: Option<u8>,
+    ) -> Reply {
+        let source = self.keyspace.selected();
+        let removes = matches!(mode, Transfer::Rename | Transfer::RenameNx);
+        let is_same = from == to && database.is_none_or(|it| it == source);
+        let item = match (self.visible(from), database) {
+            (_, Some(_)) if is_same => return CommandError::SameObject.reply(),
+            (Some(item), _) => item,
+            (None, None) if removes => return NO_SUCH_KEY,
+            (None, _) => return Reply::Integer(0),
         };
-        let Some(item) = self.visible(from) else {
-            return if removes { NO_SUCH_KEY } else { Reply::Integer(0) };
+        let events = match database {
+            _ if !removes => (None, Event::CopyTo),
+            None => (Some(Event::RenameFrom), Event::RenameTo),
+            Some(_) => (Some(Event::MoveFrom), Event::MoveTo),
         };
-        if !replaces && self.visible(to).is_some() {
-            return Reply::Integer(0);
+        self.keyspace.select(database.unwrap_or(source));
+        let done = if mode == Transfer::Rename { Reply::Ok } else { Reply::Integer(1) };
+        let reply = match mode {
+            Transfer::RenameNx | Transfer::Copy if self.visible(to).is_some() => Reply::Integer(0),
+            _ if is_same || self.copy_to(item, to, events) => done,
+            _ => OUT_OF_MEMORY,
+        };
+        self.keyspace.select(source);
+        reply
+    }
+
+    /// Gives a key the value and the deadline of an item, unless there is no room. The item is removed if
+    /// there is an event for that.
+    fn copy_to(
+        &mut self,
+        item: CellId,
+        to: &Bytes,
+        (removal, event): (Option<Event>, Event),
+    ) -> bool {
+        let cells = self.keyspace.cells();
+        let tree = cells.collection(item);
+        let tree_cells = tree.map_or(0, |it| it.cells(cells));
+        let new = [(to, self.length(item))];
+        if !self.has_room_without(removal.and(Some(item)), tree_cells, &new) || !self.can_copy(item)
+        {
+            return false;
         }
-        if from != to {
-            let removed = removes.then_some(item);
-            if !self.has_room_without(removed, &[(to, self.length(item))]) || !self.can_copy(item) {
-                return OUT_OF_MEMORY;
-            }
-            // For Redis, the key is new even if it replaces another one.
-            let kind = self.kind(item);
-            let deadline_ms = self.deadline_of(Some(item));
-            self.spend_on_bytes(self.length(item));
-            self.put_kind(kind, to, &[Part::ValueOf(item)], deadline_ms, Event::New);
-            if removes {
-                self.remove(item, Event::RenameFrom);
-            }
-            self.note(if removes { Event::RenameTo } else { Event::CopyTo }, to);
+        if let (None, Some(tree)) = (removal, tree) {
+            // The trees are shared, and this entry has no reserve for changing both.
+            self.usage.cells += tree.reserve_cells(cells);
         }
-        if mode == Transfer::Rename { Reply::Ok } else { Reply::Integer(1) }
+        self.spend_on_bytes(self.length(item));
+        // For Redis, the key is new even if it replaces another one.
+        let deadline_ms = self.deadline_of(Some(item));
+        self.put_kind(self.kind(item), to, &[Part::ValueOf(item)], deadline_ms, Event::New);
+        if let Some(removal) = removal {
+            self.remove(item, removal);
+        }
+        self.note(event, to);
+        true
     }
 
     /// The length of a value after bytes up to `end` were written.

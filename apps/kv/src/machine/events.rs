@@ -28,14 +28,44 @@ pub enum Event {
     ZRemRangeByScore,
     ZPopMin,
     ZPopMax,
+    ZRemRangeByLex,
+    ZRangeStore,
+    ZInterStore,
+    ZUnionStore,
+    ZDiffStore,
     LPush,
     LTrim,
+    RPush,
+    LPop,
+    RPop,
+    LInsert,
+    LSet,
+    LRem,
+    SortStore,
+    SAdd,
+    SRem,
+    SPop,
+    SInterStore,
+    SUnionStore,
+    SDiffStore,
     RenameFrom,
     RenameTo,
     CopyTo,
+    MoveFrom,
+    MoveTo,
     Expire,
     Persist,
     Del,
+}
+
+impl Event {
+    /// Whether the write does not build on the old value.
+    pub(super) fn replaces_value(self) -> bool {
+        use Event::{New, SDiffStore, SInterStore, SUnionStore, Set, SortStore};
+        use Event::{ZDiffStore, ZInterStore, ZRangeStore, ZUnionStore};
+        matches!(self, New | Set | SortStore | SInterStore | SUnionStore | SDiffStore)
+            || matches!(self, ZRangeStore | ZInterStore | ZUnionStore | ZDiffStore)
+    }
 }
 
 /// How an event is published.
@@ -67,11 +97,31 @@ pub const EVENTS: [Notification; Event::Del as usize + 1] = [
     Notification { class: b'z', name: "zremrangebyscore" },
     Notification { class: b'z', name: "zpopmin" },
     Notification { class: b'z', name: "zpopmax" },
+    Notification { class: b'z', name: "zremrangebylex" },
+    Notification { class: b'z', name: "zrangestore" },
+    Notification { class: b'z', name: "zinterstore" },
+    Notification { class: b'z', name: "zunionstore" },
+    Notification { class: b'z', name: "zdiffstore" },
     Notification { class: b'l', name: "lpush" },
     Notification { class: b'l', name: "ltrim" },
+    Notification { class: b'l', name: "rpush" },
+    Notification { class: b'l', name: "lpop" },
+    Notification { class: b'l', name: "rpop" },
+    Notification { class: b'l', name: "linsert" },
+    Notification { class: b'l', name: "lset" },
+    Notification { class: b'l', name: "lrem" },
+    Notification { class: b'l', name: "sortstore" },
+    Notification { class: b's', name: "sadd" },
+    Notification { class: b's', name: "srem" },
+    Notification { class: b's', name: "spop" },
+    Notification { class: b's', name: "sinterstore" },
+    Notification { class: b's', name: "sunionstore" },
+    Notification { class: b's', name: "sdiffstore" },
     Notification { class: b'g', name: "rename_from" },
     Notification { class: b'g', name: "rename_to" },
     Notification { class: b'g', name: "copy_to" },
+    Notification { class: b'g', name: "move_from" },
+    Notification { class: b'g', name: "move_to" },
     Notification { class: b'g', name: "expire" },
     Notification { class: b'g', name: "persist" },
     Notification { class: b'g', name: "del" },
@@ -87,8 +137,8 @@ pub struct Events {
     keys: Vec<u8>,
     /// One mark for each key. Invariant: their lengths add up to the length of `keys`.
     marks: Vec<Mark>,
-    /// Whether all keys were removed.
-    pub is_flushed: bool,
+    /// A bit for each database whose keys were all removed.
+    pub flushed: u16,
     /// What transactions and scripts have published.
     pub messages: Vec<Publication>,
 }
@@ -96,9 +146,10 @@ pub struct Events {
 /// What has happened to one key.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
+    database: u8,
     key_bytes: u16,
     /// A bit for each [`Event`].
-    bits: u32,
+    bits: u64,
 }
 
 /// A message that an entry has published.
@@ -110,28 +161,32 @@ pub struct Publication {
 }
 
 impl Events {
-    pub(super) fn push(&mut self, event: Event, key: &[u8]) {
+    pub(super) fn push(&mut self, event: Event, database: u8, key: &[u8]) {
         let length = key.len() as u16;
         let bit = 1 << event as u16;
         match self.marks.last_mut() {
             Some(last)
-                if last.key_bytes == length && last.bits < bit && self.keys.ends_with(key) =>
+                if (last.database, last.key_bytes) == (database, length)
+                    && last.bits < bit
+                    && self.keys.ends_with(key) =>
             {
                 last.bits |= bit
             }
-            Some(_) if self.keys.len() + key.len() > KEYS_MAX_BYTES => self.is_flushed = true,
+            Some(_) if self.keys.len() + key.len() > KEYS_MAX_BYTES => {
+                self.flushed |= 1 << database
+            }
             Some(_) | None => {
                 self.keys.extend_from_slice(key);
-                self.marks.push(Mark { key_bytes: length, bits: bit });
+                self.marks.push(Mark { database, key_bytes: length, bits: bit });
             }
         }
     }
 
-    /// The keys in the order of their changes, each with a bit for each [`Event`].
-    pub fn keys(&self) -> impl Iterator<Item = (&[u8], u32)> {
+    /// The keys in the order of their changes, each after its database, with a bit for each [`Event`].
+    pub fn keys(&self) -> impl Iterator<Item = (u8, &[u8], u64)> {
         let mut rest = &self.keys[..];
         self.marks.iter().filter_map(move |mark| {
-            Some((rest.split_off(..usize::from(mark.key_bytes))?, mark.bits))
+            Some((mark.database, rest.split_off(..usize::from(mark.key_bytes))?, mark.bits))
         })
     }
 }

@@ -3,14 +3,16 @@
 //! Whether a conditional write is executed depends on both, so they are replicated state.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
-use keyspace::{CellId, tag_of};
+use keyspace::{CellId, tag_in, tag_of};
 
 use super::KvMachine;
 use super::events::{Event, Events};
 use crate::command::Notifications;
+use crate::resp::Reply;
 
 /// Removals are remembered for this many groups of keys, so that their memory is bounded.
 const GROUPS: usize = 1024;
@@ -33,6 +35,11 @@ pub struct History {
     removed: Vec<u64>,
     /// Which changes are published, as last set by a client.
     pub notifications: Notifications,
+}
+
+/// The lowest bits of a tag are equal in any database but the first.
+fn group_of(database: u8, tag: u32) -> u32 {
+    if database == 0 { tag } else { tag ^ tag >> 8 }
 }
 
 impl History {
@@ -83,6 +90,12 @@ impl KvMachine {
         self.version_of(self.visible(key))
     }
 
+    /// The [version](Self::version) of a key in any database.
+    pub fn version_in(&self, database: u8, key: &[u8]) -> LogIndex {
+        let is_visible = |item: &CellId| self.deadline_of(Some(*item)) > self.clock_ms();
+        self.version_of(self.keyspace.item_in(database, key).filter(is_visible))
+    }
+
     /// The version of the keys that the current entry writes.
     #[inline]
     pub fn entry_version(&self) -> LogIndex {
@@ -97,30 +110,36 @@ impl KvMachine {
 
     /// A number that changes whenever the key does, even if it is created and removed again. For a missing
     /// key, it also changes when another key of its group is removed.
-    pub fn watch_mark(&self, key: &[u8]) -> u64 {
-        if let item @ Some(_) = self.visible(key) {
-            return self.version_of(item).0;
+    pub fn watch_mark(&self, database: u8, key: &[u8]) -> u64 {
+        let item = self.keyspace.item_in(database, key);
+        let version = self.version_of(item).0;
+        if item.is_some() && self.deadline_of(item) > self.clock_ms() {
+            return version;
         }
-        let removed = self.history.removed.get(tag_of(key) as usize % GROUPS).copied().unwrap_or(0);
-        let expired = self.version_of(self.keyspace.item_of(key));
-        MISSING | removed.max(self.history.flushed.0).max(expired.0)
+        let group = group_of(database, tag_in(database, tag_of(key))) as usize % GROUPS;
+        let removed = self.history.removed.get(group).copied().unwrap_or(0);
+        MISSING | removed.max(self.history.flushed.0).max(version)
     }
 
     /// Removes an item for this reason.
     pub(super) fn remove(&mut self, item: CellId, event: Event) {
-        self.history.note_removal(self.keyspace.cells().tag(item), self.entry_version().0);
+        let cells = self.keyspace.cells();
+        self.history
+            .note_removal(group_of(cells.database(item), cells.tag(item)), self.entry_version().0);
         self.note_item(event, item);
         self.keyspace.remove(item);
     }
 
-    /// Removes all keys.
-    pub(super) fn flush(&mut self) {
+    /// Removes all keys of some databases.
+    pub(super) fn flush(&mut self, databases: Range<u8>) -> Reply {
         self.history.flushed = self.entry_version();
         self.history.removed.clear();
         if let Some(events) = &mut self.events {
-            events.is_flushed |= !self.keyspace.is_empty();
+            let filled = databases.clone().filter(|database| self.keyspace.len_of(*database) > 0);
+            events.flushed = filled.fold(events.flushed, |all, database| all | 1 << database);
         }
-        self.keyspace.clear();
+        self.keyspace.flush(databases);
+        Reply::Ok
     }
 
     /// The setting `notify-keyspace-events`.
@@ -140,15 +159,15 @@ impl KvMachine {
 
     pub(super) fn note(&mut self, event: Event, key: &[u8]) {
         if let Some(events) = &mut self.events {
-            events.push(event, key);
+            events.push(event, self.keyspace.selected(), key);
         }
     }
 
     pub(super) fn note_item(&mut self, event: Event, item: CellId) {
-        if self.events.is_some() {
+        if let Some(events) = &mut self.events {
             let mut key = Vec::new();
             self.keyspace.cells().copy_key(item, &mut key);
-            self.note(event, &key);
+            events.push(event, self.keyspace.cells().database(item), &key);
         }
     }
 

@@ -22,8 +22,10 @@ mod capacity;
 mod deleting;
 mod edit;
 mod events;
+mod expiry;
 mod export;
 mod history;
+mod key_search;
 mod kinds;
 mod lcs;
 mod lending;
@@ -31,11 +33,13 @@ mod ordered;
 mod pacing;
 mod read;
 mod restore;
+mod restoring;
 mod script_cache;
 mod scripts;
 mod snapshot;
 mod transaction;
 mod usage;
+mod waiters;
 mod write;
 
 use alloc::collections::TryReserveError;
@@ -43,7 +47,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use acl::{Grant, Policy};
-use base::{LogIndex, limits};
+use base::{LogIndex, NodeId, limits};
 use bytes::Bytes;
 pub use keyspace::CELL_BYTES;
 use keyspace::{CONTENT_BYTES, ENTRY_CELLS_MAX, Keyspace};
@@ -51,17 +55,21 @@ pub use sessions::{Draft, Entry, Order, PREFIX_BYTES, Request, RequestId, Settin
 use sessions::{Sessions, Verdict};
 
 use crate::Mutant;
-use crate::command::Write;
+use crate::collections::Usage;
+use crate::command::{Context, Write};
 use crate::resp::Reply;
-pub use answer::{Answer, Field, List, Pinned};
+pub use answer::{Answer, Elements, Field, List, Pinned};
 pub use capacity::{APPLICATIONS_VERSION, TYPES_VERSION, VERSION, supported_settings};
 pub(crate) use events::{EVENTS, Event, Events, Notification, Publication};
 use history::History;
+pub(crate) use key_search::KeySearch;
+pub use read::OVERSIZED;
 pub use restore::{Restore, RestoreError};
 use script_cache::ScriptCache;
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
-pub(crate) use write::{NEEDS_UPGRADE, OUT_OF_MEMORY, REVOKED};
+pub(crate) use waiters::{BLOCKED, WAITER_LEASE_MS, WAITERS_PER_WRITE_MAX};
+pub(crate) use write::{NEEDS_UPGRADE, OUT_OF_MEMORY, OUT_OF_MEMORY_TEXT, REVOKED};
 
 /// Memory for applying one entry, in bytes. It is needed in addition to the memory for data.
 pub const RESERVE_BYTES: usize = ENTRY_CELLS_MAX * CELL_BYTES;
@@ -169,6 +177,14 @@ pub struct KvMachine {
     engine: Option<lua::Engine>,
     /// The events of the entry that is being applied, if somebody listens.
     events: Option<Events>,
+    /// What the collections of the entry that is being applied have used.
+    usage: Usage,
+    /// The queues of waiters for which the entry that is being applied may have brought elements.
+    ready: Vec<waiters::QueueKey>,
+    /// The node that this state machine runs on, and its epoch.
+    origin: Option<(NodeId, u64)>,
+    /// See [`KvMachine::take_unblocked`].
+    unblocked: Vec<(u64, Answer)>,
     sessions: Sessions,
     counters: Counters,
     /// See [`KvMachine::needs_pause`].
@@ -215,6 +231,10 @@ impl KvMachine {
             scripts: ScriptCache::default(),
             engine: None,
             events: None,
+            usage: Usage::default(),
+            ready: Vec::new(),
+            origin: None,
+            unblocked: Vec::new(),
             sessions: Sessions::default(),
             counters: Counters::default(),
             work: 0,
@@ -296,8 +316,8 @@ impl KvMachine {
         let Ok((stamp, request)) = entry else { return self.refuse_malformed() };
         self.advance_clock(stamp);
         let Some((request, write)) = request else { return self.end_tick() };
-        let grant = Write::split_grant(&request.command).0;
-        self.apply_request(&request, |machine| machine.execute_granted(grant, &write))
+        let context = Write::split(&request.command).0;
+        self.apply_request(&request, |machine| machine.execute_request(request.id, context, &write))
     }
 
     /// Applies the entry at `index`, which belongs to another state machine. `execute` gets the time of the
@@ -328,12 +348,17 @@ impl KvMachine {
                     machine.spend_on_bytes(reply.size_bytes());
                     reply.into()
                 }
-                Decision::Write(grant, write) => machine.execute_granted(grant, &write),
+                Decision::Write(grant, write) => {
+                    machine.execute_request(request.id, Context { grant, database: 0 }, &write)
+                }
             }
         })
     }
 
     fn end_tick(&mut self) -> Applied {
+        if self.keyspace.has_waiters() {
+            self.attend_waiters();
+        }
         self.seal();
         Applied::TICK
     }
@@ -381,6 +406,7 @@ impl KvMachine {
         assert!(index > self.applied, "entry {index} is applied after {}", self.applied);
         self.applied = index;
         self.completed = index;
+        self.usage = Usage::default();
         self.keyspace.begin_entry(self.entry_version());
     }
 
@@ -431,7 +457,10 @@ impl KvMachine {
                 let copy = || cells.value(value.item).flatten().copied().collect::<Vec<u8>>();
                 self.sessions.record(id, size_bytes, || Reply::Bulk(copy().into()));
             }
-            Answer::List(_) => unreachable!("no write answers with several values"),
+            // A snapshot cannot contain arrays.
+            Answer::List(_) | Answer::Elements(_) => {
+                self.sessions.record(id, 0, || Reply::Array(Vec::new()));
+            }
         }
     }
 

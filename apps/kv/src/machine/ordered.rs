@@ -112,11 +112,7 @@ impl KvMachine {
             self.keyspace.remove(item);
             return NO_LEASE;
         }
-        if matches!(event, Event::Set | Event::New) {
-            NO_LEASE
-        } else {
-            self.keyspace.cells().lease(item)
-        }
+        if event.replaces_value() { NO_LEASE } else { self.keyspace.cells().lease(item) }
     }
 
     /// See [`Keyspace::compact`]. If the revision is still to come, all before it are skipped.

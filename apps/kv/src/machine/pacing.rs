@@ -13,6 +13,8 @@ const PAUSE_AFTER_STEPS: usize = 62_500;
 const KEY_STEPS: usize = 16;
 /// So many bytes are copied in a step. A collection is parsed as well, at one byte per step.
 const BYTES_PER_STEP: usize = 4;
+/// Adding an element to a tree takes as long as going through so many bytes.
+const WORD_WORK_BYTES: usize = 64;
 
 impl KvMachine {
     /// Whether the work since [`handle_pause`](Self::handle_pause) is enough.
@@ -31,7 +33,9 @@ impl KvMachine {
     #[inline]
     pub(crate) fn work_bytes_of(&self, write: &Write) -> usize {
         match write {
-            Write::Collection(call) => self.length_with(call.key(), 0),
+            Write::Collection(call) => {
+                self.length_with(call.key(), 0) + call.words.len() * WORD_WORK_BYTES
+            }
             Write::Append { key, .. }
             | Write::SetRange { key, .. }
             | Write::SetBit { key, .. }

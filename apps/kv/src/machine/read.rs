@@ -7,12 +7,12 @@ use alloc::vec::Vec;
 
 use base::limits;
 use bytes::Bytes;
-use keyspace::{CellId, NEVER, position_of};
+use keyspace::{CellId, Kind, NEVER, position_of};
 
 use super::KvMachine;
 use super::answer::{Answer, Field, List, Pinned};
-use crate::collections::type_of;
-use crate::command::{BitPos, ObjectField, Range, Read, Scan, ValueType, WRONG_TYPE};
+use crate::collections::{Usage, type_of};
+use crate::command::{BitPos, Call, ObjectField, Range, Read, Scan, ValueType, WRONG_TYPE};
 use crate::glob::{Exhausted, Matcher};
 use crate::resp::Reply;
 
@@ -26,15 +26,23 @@ const CURSOR_BELOW_TAG: u32 = CURSOR_BITS - u32::BITS;
 
 /// Values up to this length are stored with their header by Redis.
 const EMBEDDED_MAX_BYTES: usize = 44;
+/// The error for a client that asks for the value of a collection that is too large to have one.
+pub const OVERSIZED: &str = "ERR the key is a collection of more than 16384 elements or 1 MiB: \
+                             only Redis commands can read it";
 const NOT_RECORDED: Reply = Reply::error("ERR accesses to keys are not recorded");
 
 impl KvMachine {
-    /// Like [`Read::cost`], with the size of a collection. It is set high, so that the service checks its
-    /// memory after each long reply.
+    /// Like [`Read::cost`], for a read that has just been executed. That of a collection is set high, so that
+    /// the service checks its memory after each long reply.
     #[inline]
     pub(crate) fn cost_of(&self, read: &Read) -> usize {
-        let Read::Collection(call) = read else { return read.cost() };
-        read.cost() + self.length_with(call.key(), 0) / 8
+        read.cost() + if let Read::Collection(_) = read { self.usage.steps / 4 } else { 0 }
+    }
+
+    /// Executes a read of a collection between entries.
+    fn read_collection(&mut self, call: &Call) -> Answer {
+        self.usage = Usage { choices: self.usage.choices, ..Usage::default() };
+        self.beside_entries(|machine| machine.execute_call(call, false))
     }
 
     /// Executes a read on the current state. `now_ms` is the node's estimate of the cluster's time, which is
@@ -46,10 +54,13 @@ impl KvMachine {
                 item if self.is_collection(item) && matches!(read, Read::Get(_)) => {
                     WRONG_TYPE.into()
                 }
+                Some(item) if self.keyspace.cells().is_oversized(item) => {
+                    Reply::error(OVERSIZED).into()
+                }
                 Some(item) => Answer::Value(self.pin(item)),
                 None => Reply::Nil.into(),
             },
-            Read::Collection(call) => self.outcome_of(call).reply.into(),
+            Read::Collection(call) => self.read_collection(call),
             Read::StrLen(key)
             | Read::GetRange(key, _)
             | Read::GetBit(key, _)
@@ -78,7 +89,7 @@ impl KvMachine {
             Read::Keys(pattern) => self.keys(pattern, limits::KV_PATTERN_STEPS_MAX),
             Read::HasScripts(names) => self.scripts.has_each(names).into(),
             Read::Scan(scan) => self.scan(scan),
-            Read::DbSize => Reply::count(self.len()).into(),
+            Read::DbSize => Reply::count(self.keyspace.len_of(self.keyspace.selected())).into(),
             // The service remembers the keys of its client.
             Read::Watch(_) | Read::Subscribe(_) => Reply::Ok.into(),
             Read::RandomKey => self.random_key().into(),
@@ -112,15 +123,21 @@ impl KvMachine {
         }
     }
 
-    /// The length of a key's value, if the key exists.
+    /// The length of a key's value, if the key exists. That of an [oversized](Self::is_oversized) one is 0.
     pub fn value_length(&self, key: &[u8]) -> Option<usize> {
-        self.visible(key).map(|item| self.length(item))
+        self.visible(key).map(|item| self.keyspace.cells().value_bytes(item))
+    }
+
+    /// Whether a key is a collection that is too large to be read as a value.
+    pub fn is_oversized(&self, key: &[u8]) -> bool {
+        self.visible(key).is_some_and(|item| self.keyspace.cells().is_oversized(item))
     }
 
     /// A reference to a part of a key's value, if the value has that part.
     pub(crate) fn lend(&mut self, key: &[u8], part: core::ops::Range<usize>) -> Option<Pinned> {
         let item = self.visible(key)?;
-        (part.start <= part.end && part.end <= self.length(item)).then(|| self.pin_part(item, part))
+        let length = self.keyspace.cells().value_bytes(item);
+        (part.start <= part.end && part.end <= length).then(|| self.pin_part(item, part))
     }
 
     fn get_range(&mut self, key: &Bytes, range: Range) -> Answer {
@@ -160,6 +177,13 @@ impl KvMachine {
             return Reply::Nil;
         };
         match field {
+            ObjectField::Encoding if self.keyspace.cells().is_tree(item) => {
+                Reply::text(match self.kind(item) {
+                    Kind::List => "quicklist",
+                    Kind::SortedSet => "skiplist",
+                    _ => "hashtable",
+                })
+            }
             ObjectField::Encoding if self.is_collection(Some(item)) => Reply::text("listpack"),
             ObjectField::Encoding if self.number(item).is_some() => Reply::text("int"),
             ObjectField::Encoding if self.length(item) <= EMBEDDED_MAX_BYTES => {

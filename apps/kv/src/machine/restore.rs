@@ -1,4 +1,4 @@
-//! Restores the state machine from a snapshot, which may arrive in chunks of any length.
+//! Reads a snapshot, which may arrive in chunks of any length.
 //!
 //! The bytes come from a disk or from another node, so everything is validated, and a snapshot with wrong
 //! totals is rejected at its end. Items are stored in the keyspace directly. [`Restore::check`] only
@@ -10,7 +10,10 @@ use core::hash::Hasher;
 use base::codec::{DecodeError, Reader};
 use base::{LogIndex, limits};
 use bytes::Bytes;
-use keyspace::{CELL_BYTES, Keyspace, Kind, Lineage, NewItem, position_of};
+use keyspace::{
+    CELL_BYTES, Keyspace, Kind, Lineage, NewItem, ROOTS_BYTES, TRANSIENT_CELLS, element_cells,
+    position_of, tag_in,
+};
 use sessions::{Sessions, Stamp};
 use siphasher::sip::SipHasher24;
 
@@ -18,12 +21,11 @@ use super::Settings;
 use super::history::History;
 use super::script_cache::ScriptCache;
 use super::snapshot::{
-    CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, ORDER, ORDERED_ITEM,
-    SCRIPT, SECOND_RELEASE, SECTION, SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS,
-    SECTION_SESSIONS, SECTION_STORE, SESSION, SETTINGS, STATE, States, TYPED_ITEM, VERSION,
-    head_bytes,
+    CLOCK, CONFIGURATION, ELEMENT, ELEMENT_HEAD_BYTES, END, FIRST_RELEASE, HEAD, HISTORY, ITEM,
+    KIND_BITS, OLD_ITEM, ORDER, ORDERED_ITEM, ORDERED_TREE, SCRIPT, SECOND_RELEASE, SECTION,
+    SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION,
+    SETTINGS, STATE, States, THIRD_RELEASE, TREE, TYPED_ITEM, VERSION, head_bytes,
 };
-use super::{KvMachine, Restored};
 
 /// Maximum length of a record, which is that of an item. The value of an item is processed in parts. Its
 /// header and key, and all other records, are buffered until they are complete.
@@ -81,10 +83,14 @@ enum Expected {
     Nothing,
 }
 
-/// An item whose value is incomplete.
+/// The tag, the hash and the key of an item, whether it is a lease, and its database.
+type Place = (u32, u64, Vec<u8>, bool, u8);
+
+/// An item or an element whose bytes are incomplete.
 #[derive(Debug)]
 struct Partial {
     left: usize,
+    is_item: bool,
     /// Only used for the format of the first release.
     hasher: SipHasher24,
 }
@@ -97,17 +103,17 @@ pub struct Restore {
     pub(super) applied: LogIndex,
     pub(super) settings: Settings,
     pub(super) sessions: Sessions,
-    history: History,
+    pub(super) history: History,
     /// See [`History::lead`].
-    lead: u64,
-    scripts: ScriptCache,
+    pub(super) lead: u64,
+    pub(super) scripts: ScriptCache,
     configuration: Bytes,
     /// The states of other state machines with their IDs. Invariant: at most [`STATES_MAX_BYTES`] in total.
     states: Vec<(u16, Vec<u8>)>,
     items: u64,
     digest: u64,
-    /// The hash and the key of the last item, and whether it is a lease. Present items must ascend.
-    last: Option<(u64, Vec<u8>, bool)>,
+    /// The place of the last item. Present items must ascend.
+    last: Option<Place>,
     partial: Option<Partial>,
     /// The beginning of an incomplete record.
     pending: Vec<u8>,
@@ -176,18 +182,18 @@ impl Restore {
                 return Err(RestoreError::Malformed);
             }
             let Some(kind) = behind.first() else { return Ok(bytes) };
-            if [ITEM, OLD_ITEM, TYPED_ITEM, ORDERED_ITEM].contains(kind) {
-                match self.begin_item(length, behind, keyspace)? {
-                    Some(rest) => bytes = rest,
-                    None => return Ok(bytes),
+            let rest = match (*kind, behind.split_at_checked(length)) {
+                (ITEM | OLD_ITEM | TYPED_ITEM | ORDERED_ITEM | TREE | ORDERED_TREE, _) => {
+                    self.begin_item(length, behind, keyspace)?
                 }
-            } else {
-                let Some((record, rest)) = behind.split_at_checked(length) else {
-                    return Ok(bytes);
-                };
-                self.take_record(record, keyspace)?;
-                bytes = rest;
-            }
+                (ELEMENT, _) => self.begin_element(length, behind, keyspace)?,
+                (_, Some((record, rest))) => {
+                    self.take_record(record, keyspace).map(|()| Some(rest))?
+                }
+                (_, None) => None,
+            };
+            let Some(rest) = rest else { return Ok(bytes) };
+            bytes = rest;
         }
     }
 
@@ -228,13 +234,13 @@ impl Restore {
             (Expected::Contents(0), SESSION) if self.version == FIRST_RELEASE => {
                 self.take_session(reader)
             }
-            (Expected::Contents(SECTION_STORE), ORDER) if self.version == VERSION => {
+            (Expected::Contents(SECTION_STORE), ORDER) if self.version >= THIRD_RELEASE => {
                 self.lead = reader.u64()?;
                 let Some(keyspace) = keyspace else { return Ok(()) };
                 keyspace.restore_order(&mut reader, self.last_version())?;
                 Ok(reader.finish()?)
             }
-            (Expected::Contents(SECTION_STORE), SCRIPT) if self.version == VERSION => {
+            (Expected::Contents(SECTION_STORE), SCRIPT) if self.version >= THIRD_RELEASE => {
                 let is_loaded = reader.bool()?;
                 let source = reader.rest();
                 self.scripts.insert(lua::digest(source), source, is_loaded);
@@ -279,7 +285,7 @@ impl Restore {
                 let stamp = Stamp { time_ms: reader.u64()?, offset_ms: None };
                 self.sessions.advance_clock(stamp);
             }
-            SECOND_RELEASE | VERSION => self.applied = reader.log_index()?,
+            SECOND_RELEASE..=VERSION => self.applied = reader.log_index()?,
             version => return Err(RestoreError::Version(version)),
         }
         self.expected = Expected::Contents(0);
@@ -304,15 +310,18 @@ impl Restore {
         let is_old = match (self.expected, self.version, record[0]) {
             (Expected::Contents(0), FIRST_RELEASE, OLD_ITEM) => true,
             (Expected::Contents(SECTION_STORE), _, ITEM)
+            | (Expected::Contents(SECTION_STORE), THIRD_RELEASE, TYPED_ITEM | ORDERED_ITEM)
             | (Expected::Contents(SECTION_STORE), VERSION, TYPED_ITEM..) => false,
             _ => return Err(RestoreError::Malformed),
         };
         let mut reader = Reader::new(&record[1..]);
         let Some(head) = record.get(..head_bytes(record[0])) else { return Ok(None) };
         let kind = if record[0] >= TYPED_ITEM { reader.u8()? } else { 0 };
-        let kind = Kind::of(kind).ok_or(RestoreError::Malformed)?;
-        let lineage =
-            (record[0] == ORDERED_ITEM).then(|| Lineage::decode(&mut reader)).transpose()?;
+        let database = kind >> KIND_BITS;
+        let kind = Kind::of(kind % (1 << KIND_BITS)).ok_or(RestoreError::Malformed)?;
+        let lineage = matches!(record[0], ORDERED_ITEM | ORDERED_TREE)
+            .then(|| Lineage::decode(&mut reader))
+            .transpose()?;
         let is_past = lineage.is_some_and(|it| it.is_past());
         let deadline_ms = reader.u64()?;
         let modified = if is_old { self.applied } else { reader.log_index()? };
@@ -324,19 +333,46 @@ impl Restore {
             return Err(RestoreError::Malformed);
         }
         let Ok(key) = reader.bytes(key_bytes) else { return Ok(None) };
-        let index = (position_of(key), key.to_vec(), kind == Kind::Lease);
+        let position = position_of(key);
+        let tag = tag_in(database, (position >> 31) as u32);
+        let index = (tag, position, key.to_vec(), kind == Kind::Lease, database);
         if self.last.as_ref().is_some_and(|last| is_past || *last >= index) {
             return Err(RestoreError::Malformed);
         }
-        let hasher = SipHasher24::new_with_keys(index.0, deadline_ms);
-        let tag = (index.0 >> 31) as u32;
-        let new = NewItem { tag, kind, key, value_bytes, deadline_ms, modified };
+        let hasher = SipHasher24::new_with_keys(position, deadline_ms);
+        let is_tree = record[0] >= TREE;
+        let new = NewItem { tag, database, is_tree, kind, key, value_bytes, deadline_ms, modified };
         if let Some(keyspace) = keyspace {
-            begin_in(keyspace, new, lineage)?;
+            require_cells(keyspace, keyspace.item_cells(key_bytes, value_bytes.max(ROOTS_BYTES)))?;
+            keyspace.begin(new, lineage)?;
         }
         self.last = (!is_past).then_some(index);
-        self.partial = Some(Partial { left: value_bytes, hasher });
+        self.partial = Some(Partial { left: value_bytes, is_item: true, hasher });
         Ok(Some(reader.rest()))
+    }
+
+    /// Reads the header of an element. Returns what follows it, or `None` if it is incomplete.
+    fn begin_element<'a>(
+        &mut self,
+        length: usize,
+        record: &'a [u8],
+        keyspace: &mut Option<&mut Keyspace>,
+    ) -> Result<Option<&'a [u8]>, RestoreError> {
+        let is_expected =
+            (self.expected, self.version) == (Expected::Contents(SECTION_STORE), VERSION);
+        let left = length.checked_sub(ELEMENT_HEAD_BYTES).filter(|_| is_expected);
+        let left = left.ok_or(RestoreError::Malformed)?;
+        let Some((head, rest)) = record.split_at_checked(ELEMENT_HEAD_BYTES) else {
+            return Ok(None);
+        };
+        let mut reader = Reader::new(&head[1..]);
+        let kind = Kind::of(reader.u8()?).ok_or(RestoreError::Malformed)?;
+        if let Some(keyspace) = keyspace {
+            require_cells(keyspace, element_cells(left) + TRANSIENT_CELLS)?;
+            keyspace.begin_element(kind, reader.u64()?, left)?;
+        }
+        self.partial = Some(Partial { left, is_item: false, hasher: SipHasher24::new() });
+        Ok(Some(rest))
     }
 
     /// Reads more of the value of the current item. Returns what follows the value.
@@ -358,7 +394,7 @@ impl Restore {
             if let Some(keyspace) = keyspace {
                 keyspace.complete()?;
             }
-            self.items += 1;
+            self.items += u64::from(partial.is_item);
             if self.version == FIRST_RELEASE {
                 self.digest = self.digest.wrapping_add(partial.hasher.finish());
             }
@@ -380,90 +416,8 @@ impl Restore {
     }
 }
 
-/// Stores the header and the key of an item, if there is enough memory for the whole item.
-fn begin_in(
-    keyspace: &mut Keyspace,
-    new: NewItem<'_>,
-    lineage: Option<Lineage>,
-) -> Result<(), RestoreError> {
+fn require_cells(keyspace: &Keyspace, count: usize) -> Result<(), RestoreError> {
     let cells = keyspace.cells();
-    if cells.available() < keyspace.item_cells(new.key.len(), new.value_bytes) {
-        return Err(RestoreError::TooLarge { bytes_max: (cells.total() * CELL_BYTES) as u64 });
-    }
-    Ok(keyspace.begin(new, lineage)?)
-}
-
-impl KvMachine {
-    /// Starts to replace all data by a snapshot. The old data is removed immediately. Until
-    /// [`finish_restore`](Self::finish_restore), no entry may be applied and nothing may be read.
-    pub fn begin_restore(&mut self) {
-        self.abandon_snapshot();
-        self.keyspace.reset();
-        self.deletions.clear();
-        self.sessions.clear();
-        self.restore = Some(Restore::default());
-    }
-
-    /// Whether a restore is in progress.
-    pub fn is_restoring(&self) -> bool {
-        self.restore.is_some()
-    }
-
-    /// Aborts the restore and resets the state machine. No entry may have been applied before.
-    pub fn abandon_restore(&mut self) {
-        self.keyspace.reset();
-        self.restore = None;
-    }
-
-    /// Checks whether the snapshot is complete, without using it yet. Returns its last log entry.
-    ///
-    /// # Errors
-    /// If something is missing.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn check_restore(&self) -> Result<LogIndex, RestoreError> {
-        let restore = self.restore.as_ref().expect("a restore is in progress");
-        restore.finish().map(|(applied, _)| applied)
-    }
-
-    /// Restores the next bytes of the snapshot.
-    ///
-    /// # Errors
-    /// If the snapshot is invalid, or if there is not enough memory. The state machine then has no usable
-    /// data.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        // The memory of the old data is needed.
-        while self.keyspace.can_reclaim() {
-            self.reclaim();
-        }
-        let restore = self.restore.as_mut().expect("a snapshot was begun");
-        restore.take(bytes, &mut Some(&mut self.keyspace))
-    }
-
-    /// Completes the restore. The next entry to apply is the one after the snapshot.
-    ///
-    /// # Errors
-    /// If the snapshot is incomplete. The state machine then has no usable data.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn finish_restore(&mut self) -> Result<Restored, RestoreError> {
-        let restore = self.restore.as_mut().expect("a snapshot was begun");
-        let (applied, _) = restore.finish()?;
-        self.applied = applied;
-        self.completed = applied;
-        self.settings = restore.settings;
-        self.history = core::mem::take(&mut restore.history);
-        self.history.lead = restore.lead;
-        self.scripts = core::mem::take(&mut restore.scripts);
-        self.sessions = core::mem::take(&mut restore.sessions);
-        let states = restore.take_states();
-        self.restore = None;
-        self.keyspace.set_room(self.room());
-        Ok(Restored { applied, states })
-    }
+    let bytes_max = (cells.total() * CELL_BYTES) as u64;
+    if cells.available() < count { Err(RestoreError::TooLarge { bytes_max }) } else { Ok(()) }
 }

@@ -9,10 +9,11 @@ use base::limits;
 use bytes::Bytes;
 use lua::{Edition, Engine, Exceeded, Host};
 
+use super::answer::Answer;
 use super::script_cache::CACHE_MAX_BYTES;
 use super::transaction::REPLY_TOO_LONG;
 use super::{APPLICATIONS_VERSION, KvMachine, OUT_OF_MEMORY};
-use crate::collections::{ELEMENTS_MAX, order};
+use crate::collections::{Usage, order};
 use crate::command::{Call, Command, Local, Read, Transaction, Write, find};
 use crate::resp::Reply;
 
@@ -144,13 +145,19 @@ impl KvMachine {
     fn steps_of(&self, command: &Command) -> usize {
         let length = |key: &Bytes| self.length_with(key, 0);
         match command {
+            // They count their steps themselves.
+            Command::Write(Write::Collection(_)) | Command::Read(Read::Collection(_))
+                if self.has_trees() =>
+            {
+                0
+            }
             Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)) => {
                 let bytes = length(call.key());
                 let each =
                     if call.spec.group == "list" { LIST_ELEMENT_STEPS } else { ELEMENT_STEPS };
                 let matching =
                     if call.name().ends_with("scan") { SCANNED_BYTE_STEPS * bytes } else { 0 };
-                let elements = (bytes / BYTES_PER_ELEMENT).min(ELEMENTS_MAX);
+                let elements = (bytes / BYTES_PER_ELEMENT).min(keyspace::VALUE_ELEMENTS_MAX);
                 bytes / COPIED_BYTES_PER_STEP + elements * each + matching
             }
             Command::Read(Read::GetRange(key, _) | Read::GetBit(key, _)) => {
@@ -208,7 +215,9 @@ impl Run<'_> {
         let seed = self.machine.applied.0 << step_bits ^ u64::from(self.steps);
         let mut steps = self.steps;
         let mut engine = self.machine.take_engine();
+        let database = self.machine.keyspace.selected();
         let result = engine.run(&source, keys, arguments, seed, &mut steps, self);
+        self.machine.keyspace.select(database);
         self.machine.engine = Some(engine);
         self.steps = steps;
         let reply = result?;
@@ -225,20 +234,44 @@ impl Run<'_> {
         let mut replies = Vec::new();
         for words in transaction.words() {
             self.charge_words(&words)?;
-            let answer = match Command::parse(&words) {
+            let answer = match self.machine.parse(&words) {
                 Ok(Command::Write(Write::Eval(call))) => self.eval(&call)?.into(),
-                Ok(Command::Write(Write::Flush | Write::Notify(_) | Write::FlushScripts)) => {
+                Ok(Command::Write(
+                    Write::Flush | Write::FlushAll | Write::Notify(_) | Write::FlushScripts,
+                )) => {
                     return Err(IRREVERSIBLE);
                 }
                 Ok(command) => {
                     self.admit(&command)?;
-                    self.machine.execute_part(self.grant, command, Some(replies.len()))
+                    self.execute_part(command, Some(replies.len()))?
                 }
                 Err(error) => error.reply().into(),
             };
             replies.push(self.machine.resolve_within(answer, &mut self.room_bytes));
         }
         Ok(Reply::Array(replies))
+    }
+
+    /// Executes a command, and charges the steps that it has taken in collections.
+    fn execute_part(
+        &mut self,
+        command: Command,
+        position: Option<usize>,
+    ) -> Result<Answer, Exceeded> {
+        let own_steps = |usage: Usage| usage.steps - usage.conversion_steps;
+        let before = own_steps(self.machine.usage);
+        self.machine.usage.steps_max = Some(before + self.steps as usize);
+        let answer = self.machine.execute_part(self.grant, command, position);
+        self.machine.usage.steps_max = None;
+        let taken =
+            if self.machine.has_trees() { own_steps(self.machine.usage) - before } else { 0 };
+        match self.charge(taken) {
+            Ok(()) => Ok(answer),
+            Err(exceeded) => {
+                self.machine.release(answer);
+                Err(exceeded)
+            }
+        }
     }
 
     fn charge(&mut self, steps: usize) -> Result<(), Exceeded> {
@@ -254,12 +287,12 @@ impl Run<'_> {
     fn admit(&mut self, command: &Command) -> Result<(), Exceeded> {
         let machine = &*self.machine;
         let mut steps = machine.steps_of(command);
-        let mut cells = machine.keyspace.undo_cells();
+        let mut cells = machine.keyspace.undo_cells() + machine.usage.cells;
         if let Command::Write(write) = command {
             if self.edition != Edition::First {
                 steps += WRITE_STEPS;
             }
-            write.lengths(|key, source, length| {
+            write.lengths(machine.has_trees(), |key, source, length| {
                 let bytes = length(machine.length_with(source, 0));
                 steps += bytes / COPIED_BYTES_PER_STEP;
                 cells += machine.keyspace.item_cells(key.len(), bytes);
@@ -273,18 +306,23 @@ impl Run<'_> {
 
     /// The command of a script, if it may call it.
     fn parse(&self, words: &[Bytes]) -> Result<Command, Reply> {
-        let spec = words.first().and_then(|name| find(name, &[])).ok_or(UNKNOWN)?;
+        let has_trees = self.machine.has_trees();
+        let spec = words.first().and_then(|name| find(name, &[]));
+        let spec = spec.filter(|spec| has_trees || !spec.is_recent()).ok_or(UNKNOWN)?;
         if !spec.accepts(words.len()) {
             return Err(ARITY);
         }
-        let command = Command::parse_as(Some(spec), words).map_err(|error| error.reply())?;
+        let command = Command::parse_as(Some(spec), words);
+        let command = command.and_then(|it| if has_trees { Ok(it) } else { it.before_databases() });
+        let command = command.map_err(|error| error.reply())?;
         if !is_for_scripts(&command) {
             return Err(NOT_ALLOWED);
         }
         let caller = self.machine.policy.caller(self.grant.login).ok_or(super::REVOKED)?;
         caller.check(&command.permission(spec)).map_err(denial)?;
-        if !caller.has(|rights| command.check(rights, true).is_ok()) {
-            let is_message = matches!(command, Command::Local(_));
+        let database = self.machine.keyspace.selected();
+        if !caller.has(|rights| command.check_in(database, rights, true).is_ok()) {
+            let is_message = matches!(command, Command::Local(Local::Publish(_)));
             return Err(denial(if is_message { Denied::Channel } else { Denied::Key }));
         }
         if has_effect(&command) && self.is_read_only { Err(READ_ONLY) } else { Ok(command) }
@@ -310,7 +348,7 @@ impl Run<'_> {
         let reply = if let Command::Read(Read::Keys(pattern)) = &command {
             self.machine.sorted_keys(pattern, bytes_max)
         } else {
-            let answer = self.machine.execute_part(self.grant, command, None);
+            let answer = self.execute_part(command, None)?;
             self.machine.resolve_within(answer, &mut { bytes_max })
         };
         let memory = self.edition.memory();
@@ -356,6 +394,7 @@ fn is_for_scripts(command: &Command) -> bool {
         Command::Write(write) => !matches!(
             write,
             Write::Flush
+                | Write::FlushAll
                 | Write::Notify(_)
                 | Write::Eval(_)
                 | Write::LoadScript(_)
@@ -365,7 +404,7 @@ fn is_for_scripts(command: &Command) -> bool {
             !matches!(read, Read::Scan(_) | Read::RandomKey | Read::Watch(_) | Read::HasScripts(_))
         }
         Command::Local(local) => {
-            matches!(local, Local::Ping(_) | Local::Echo(_) | Local::Select | Local::Publish(_))
+            matches!(local, Local::Ping(_) | Local::Echo(_) | Local::Select(_) | Local::Publish(_))
         }
         Command::Service(_) => false,
     }
@@ -378,7 +417,7 @@ fn denial(denied: Denied) -> Reply {
 fn data_bytes(reply: &Reply) -> usize {
     match reply {
         Reply::Bulk(data) => data.len(),
-        Reply::Array(parts) | Reply::Map(parts) | Reply::Pairs(parts) => {
+        Reply::Array(parts) | Reply::Map(parts) | Reply::Set(parts) | Reply::Pairs(parts) => {
             parts.iter().map(data_bytes).sum()
         }
         _ => 0,

@@ -16,6 +16,7 @@
 //!                  order 12  lead:8  see `Keyspace::encode_order`  before the items
 //!                  typed item 13  kind:1, then as an item
 //!                  ordered item 14  kind:1  `Lineage`:40, then as an item
+//!                  element 16  kind:1  number:8  encoding          before the item of its tree
 //!                  script 15  is_loaded:1  source                  before the items, oldest first
 //! end       4  sessions:8  items:8                 once, last
 //! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error   6 nil array
@@ -29,7 +30,9 @@
 //! ([`super::Settings`]), and every later release can read it. Items are sorted by the hashes of their keys,
 //! sessions by their origins.
 //!
-//! Records from 12 on need version 3, which is only written once the store needs one of them.
+//! Records from 12 on need version 3, which is only written once the store needs one of them. Version 4 adds
+//! record 16, and the kind 5. Its byte for the kind has the database in the upper five bits, and an item with
+//! a tree has no value and the record 17 in place of 13, or 18 in place of 14.
 //!
 //! A snapshot is written in parts while entries are applied. The sessions are small and written at the start.
 //! The items are read by a [walk](keyspace::Keyspace::begin_walk).
@@ -40,14 +43,15 @@ use core::hash::Hasher;
 use base::LogIndex;
 use base::codec::Writer;
 use bytes::Bytes;
-use keyspace::{CellId, Cells, Keyspace, Kind, Lineage, position_of};
+use keyspace::{CellId, Cells, Finger, Keyspace, Kind, Lineage, position_of};
 use siphasher::sip::SipHasher24;
 
 use super::KvMachine;
 
 pub(super) const FIRST_RELEASE: u8 = 1;
 pub(super) const SECOND_RELEASE: u8 = 2;
-pub(super) const VERSION: u8 = 3;
+pub(super) const THIRD_RELEASE: u8 = 3;
+pub(super) const VERSION: u8 = 4;
 
 pub(super) const HEAD: u8 = 1;
 pub(super) const SESSION: u8 = 2;
@@ -64,6 +68,13 @@ pub(super) const ORDER: u8 = 12;
 pub(super) const TYPED_ITEM: u8 = 13;
 pub(super) const ORDERED_ITEM: u8 = 14;
 pub(super) const SCRIPT: u8 = 15;
+pub(super) const ELEMENT: u8 = 16;
+pub(super) const TREE: u8 = 17;
+pub(super) const ORDERED_TREE: u8 = 18;
+/// The length of the record of an element up to its encoding.
+pub(super) const ELEMENT_HEAD_BYTES: usize = 10;
+/// The byte for the kind of an item has its database above so many bits.
+pub(super) const KIND_BITS: u32 = 3;
 
 pub(super) const SECTION_MEMBERS: u16 = 1;
 pub(super) const SECTION_CLOCK: u16 = 2;
@@ -95,13 +106,22 @@ pub(super) struct Snapshot {
     version: u8,
     /// Bytes that were written but not returned yet.
     bytes: Vec<u8>,
-    /// The current item, and how many bytes of its value are written.
-    item: Option<(CellId, usize)>,
+    /// The current item, and what is being written of it.
+    item: Option<(CellId, Progress)>,
     items: u64,
     sessions: u64,
     /// Only used for the format of the first release.
     fingerprint: Fingerprint,
     is_complete: bool,
+}
+
+/// How much of an item is written.
+#[derive(Clone, Copy, Debug)]
+enum Progress {
+    /// The elements before this place, and so many bytes of the encoding of the one there.
+    Elements(usize, usize),
+    /// So many bytes of its value.
+    Value(usize),
 }
 
 /// The fingerprint of the state, computed item by item.
@@ -182,7 +202,11 @@ impl KvMachine {
     fn write_heads(&self, configuration: &[u8], bytes: &mut Vec<u8>) {
         record(bytes, HEAD, |writer| {
             let is_plain = self.keyspace.is_plain() && self.scripts.all().is_empty();
-            let version = if is_plain { SECOND_RELEASE } else { VERSION };
+            let version = match (is_plain, self.has_trees()) {
+                (true, _) => SECOND_RELEASE,
+                (false, false) => THIRD_RELEASE,
+                (false, true) => VERSION,
+            };
             writer.u8(version).log_index(self.applied);
         });
         section(bytes, SECTION_MEMBERS);
@@ -205,11 +229,14 @@ impl KvMachine {
         let Some(mut snapshot) = self.snapshot.take() else { return SnapshotPart::Lost };
         while snapshot.bytes.len() < bytes_max && !snapshot.is_complete {
             match snapshot.item.take() {
-                Some((item, done)) => {
+                Some((item, Progress::Elements(place, done))) => {
+                    snapshot.write_elements(&self.keyspace, item, (place, done), bytes_max);
+                }
+                Some((item, Progress::Value(done))) => {
                     snapshot.write_value(self.keyspace.cells(), item, done, bytes_max);
                 }
                 None => match self.keyspace.next_walked() {
-                    Some(item) => snapshot.begin_item(&self.keyspace, item),
+                    Some(item) => snapshot.write_elements(&self.keyspace, item, (0, 0), bytes_max),
                     None => snapshot.end(),
                 },
             }
@@ -231,6 +258,44 @@ impl KvMachine {
 }
 
 impl Snapshot {
+    /// Writes more of the elements of an item, if it has any, and after the last one begins the item.
+    fn write_elements(
+        &mut self,
+        keyspace: &Keyspace,
+        item: CellId,
+        (start, mut done): (usize, usize),
+        bytes_max: usize,
+    ) {
+        let cells = keyspace.cells();
+        let is_forgotten =
+            || cells.is_oversized(item) && keyspace.lineage(item).is_some_and(|it| it.is_past());
+        let Some(tree) = cells.collection(item).filter(|_| !is_forgotten()) else {
+            return self.begin_item(keyspace, item);
+        };
+        let mut finger = Finger::default();
+        for place in start..tree.len(cells) {
+            let element = tree.at(cells, place, &mut finger);
+            let length = element.encoded_bytes(cells);
+            if done == 0 && self.bytes.len() < bytes_max {
+                let mut writer = Writer::new(&mut self.bytes);
+                writer.u32((ELEMENT_HEAD_BYTES + length) as u32).u8(ELEMENT);
+                writer.u8(tree.kind() as u8).u64(element.number(cells));
+            } else if self.bytes.len() >= bytes_max {
+                self.item = Some((item, Progress::Elements(place, done)));
+                return;
+            }
+            // At least one byte follows the head, so that `done` shows that the head is written.
+            let end = length.min(done + bytes_max.saturating_sub(self.bytes.len()).max(1));
+            element.part(cells, done..end).append_to(&mut self.bytes);
+            if end < length {
+                self.item = Some((item, Progress::Elements(place, end)));
+                return;
+            }
+            done = 0;
+        }
+        self.begin_item(keyspace, item);
+    }
+
     /// Writes the header and the key of an item.
     fn begin_item(&mut self, keyspace: &Keyspace, item: CellId) {
         let cells = keyspace.cells();
@@ -238,10 +303,14 @@ impl Snapshot {
         let lineage = keyspace.lineage(item);
         let is_first_release = self.version == FIRST_RELEASE;
         let key_bytes = cells.key_bytes(item);
-        let value_bytes = cells.value_bytes(item);
+        let is_tree = cells.is_tree(item);
+        let database = cells.database(item);
+        let value_bytes = if is_tree { 0 } else { cells.stored_bytes(item) };
         let record = match (kind, lineage) {
             _ if is_first_release => OLD_ITEM,
-            (Kind::String, None) => ITEM,
+            (Kind::String, None) if database == 0 => ITEM,
+            (_, None) if is_tree => TREE,
+            (_, Some(_)) if is_tree => ORDERED_TREE,
             (_, None) => TYPED_ITEM,
             (_, Some(_)) => ORDERED_ITEM,
         };
@@ -249,7 +318,7 @@ impl Snapshot {
         let mut writer = Writer::new(&mut self.bytes);
         writer.u32((head_bytes(record) + key_bytes + value_bytes) as u32).u8(record);
         if record >= TYPED_ITEM {
-            writer.u8(kind as u8);
+            writer.u8(database << KIND_BITS | kind as u8);
         }
         if let Some(lineage) = lineage {
             lineage.encode(&mut writer);
@@ -266,7 +335,7 @@ impl Snapshot {
             self.fingerprint.item = SipHasher24::new_with_keys(index, deadline_ms);
         }
         self.items += 1;
-        self.item = Some((item, 0));
+        self.item = (!is_tree).then_some((item, Progress::Value(0)));
     }
 
     /// Writes more of the value of an item.
@@ -283,7 +352,7 @@ impl Snapshot {
             }
         }
         if done < cells.value_bytes(item) {
-            self.item = Some((item, done));
+            self.item = Some((item, Progress::Value(done)));
         } else if is_first_release {
             let digest = self.fingerprint.item.finish();
             self.fingerprint.items = self.fingerprint.items.wrapping_add(digest);
@@ -309,7 +378,7 @@ pub(super) fn head_bytes(record: u8) -> usize {
     match record {
         OLD_ITEM => 13,
         ITEM => 21,
-        TYPED_ITEM => 22,
+        TYPED_ITEM | TREE => 22,
         _ => 22 + Lineage::BYTES,
     }
 }

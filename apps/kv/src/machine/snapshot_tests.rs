@@ -271,3 +271,79 @@ fn more_data_than_there_is_memory_for_is_refused() {
     let error = bytes.chunks(65_536).find_map(|part| small.restore(part).err());
     assert_eq!(error, Some(RestoreError::TooLarge { bytes_max: 4 << 20 }));
 }
+
+/// Commands that leave trees of every kind, a second database, and an element that is longer than a part.
+fn fill_trees(bench: &mut Bench, round: usize) {
+    let words = |each: &dyn Fn(usize) -> String| {
+        String::from_iter((round * 150..round * 150 + 200).map(each))
+    };
+    for line in [
+        format!("HSET h{}", words(&|n| format!(" f{} {n}", n * 7 % 500))),
+        format!("ZADD z{}", words(&|n| format!(" {} m{n}", n % 9))),
+        format!("SADD s{}", words(&|n| format!(" {n}"))),
+        format!("RPUSH l {}{}", "x".repeat(5_000), words(&|n| format!(" {n}"))),
+        format!("COPY s s{round} DB 3"),
+        "LTRIM l 0 -20".into(),
+        "BLPOP nothing 0".into(),
+    ] {
+        assert!(!matches!(bench.at(1, &line), Reply::Error(_)), "{line:.20}");
+    }
+}
+
+#[test]
+fn trees_and_databases_are_saved_as_they_were_at_the_start() {
+    for (part_bytes, is_ordered) in [(1, false), (97, true), (4_096, true), (1 << 20, false)] {
+        let mut bench = bench(APPLICATIONS_VERSION);
+        if is_ordered {
+            bench.machine.order_more();
+        }
+        (0..2).for_each(|round| fill_trees(&mut bench, round));
+        let digest = bench.machine.digest();
+        let cells = bench.machine.keyspace.data_cells();
+        bench.machine.begin_snapshot(MEMBERS, &others(&bench));
+        let SnapshotPart::Bytes(first) = bench.machine.snapshot_part(50_000) else { panic!() };
+        fill_trees(&mut bench, 2);
+        bench.at(1, if part_bytes > 100 { "FLUSHALL" } else { "FLUSHDB" });
+        reclaim_all(&mut bench.machine);
+        let bytes = [&first[..], &rest_of(&mut bench.machine, part_bytes)].concat();
+        let restored = restore(&bytes, part_bytes.max(13)).unwrap();
+        assert_eq!((restored.digest(), restored.keyspace.data_cells()), (digest, cells));
+        reclaim_all(&mut bench.machine);
+        bench.machine.check_invariants();
+    }
+}
+
+#[test]
+fn the_history_has_no_elements_of_an_oversized_collection() {
+    let mut bench = bench(APPLICATIONS_VERSION);
+    bench.machine.order_more();
+    for _ in 0..5 {
+        bench.at(1, &format!("RPUSH l {}", "x".repeat(600_000)));
+    }
+    assert!(bench.machine.keyspace.history_cells() < 11_000, "only the first version can be read");
+    let restored = restore(&snapshot(&mut bench, 1 << 16), 1 << 16).unwrap();
+    assert_eq!(restored.digest(), bench.machine.digest());
+    assert_eq!(restored.keyspace.history_cells(), bench.machine.keyspace.history_cells());
+}
+
+#[test]
+fn damaged_elements_cause_no_panic() {
+    let mut bench = bench(APPLICATIONS_VERSION);
+    fill_trees(&mut bench, 0);
+    bench.machine.begin_snapshot(MEMBERS, &States::new());
+    let whole = rest_of(&mut bench.machine, 1 << 20);
+    let mut random = base::Prng::new(1);
+    for _ in 0..60 {
+        let mut bytes = whole.clone();
+        bytes[random.next_u64() as usize % whole.len()] ^= 1 << (random.next_u64() % 8);
+        let mut machine = KvMachine::new();
+        machine.begin_restore();
+        if machine.restore(&bytes).is_err() || machine.finish_restore().is_err() {
+            machine.abandon_restore();
+            while machine.can_reclaim() {
+                machine.reclaim();
+            }
+        }
+        machine.check_invariants();
+    }
+}

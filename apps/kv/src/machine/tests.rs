@@ -89,7 +89,10 @@ impl Bench {
 
     /// Executes a command at `time_ms` and returns the reply.
     pub(super) fn at(&mut self, time_ms: u64, line: &str) -> Reply {
-        match command(line) {
+        let command = command(line);
+        let command =
+            if self.machine.has_trees() { Ok(command) } else { command.before_databases() };
+        match command.unwrap() {
             Command::Write(write) => self.write_at(time_ms, &write),
             Command::Read(read) => self.read(&read, time_ms),
             Command::Local(local) => panic!("{local:?} is not for the machine"),
@@ -432,7 +435,7 @@ proptest! {
         for item in items.into_iter().rev() {
             let cells = keyspace.cells();
             let [key, value]: [Vec<u8>; 2] =
-                [cells.key(item), cells.value(item)].map(|pieces| pieces.flatten().copied().collect());
+                [cells.key(item).into(), cells.value(item)].map(|pieces| pieces.flatten().copied().collect());
             let deadline_ms = cells.deadline_ms(item);
             let properties = Properties { deadline_ms, ..Properties::PLAIN };
             copy.machine.keyspace.put(&key, &[Part::Bytes(&value)], properties);

@@ -8,9 +8,9 @@ use base::limits;
 use bytes::Bytes;
 use keyspace::ENTRY_CELLS_MAX;
 
-use super::answer::{Answer, Field};
+use super::answer::Answer;
 use super::{KvMachine, Publication};
-use crate::command::{BitPos, Command, Local, Read, Transaction, Write};
+use crate::command::{BitPos, Command, CommandError, Local, Read, Transaction, Write};
 use crate::resp::Reply;
 
 pub(super) const TOO_LARGE: Reply =
@@ -20,7 +20,8 @@ const TOO_COSTLY: Reply =
 pub(super) const REPLY_TOO_LONG: Reply = Reply::error(
     "ERR the replies of a transaction have at most 2 MiB: the command was executed, but its reply is missing",
 );
-const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
+pub(super) const NOT_ALLOWED: Reply =
+    Reply::error("ERR the command is not allowed in a transaction");
 /// Copying or counting this many bytes takes about as long as looking a key up.
 const BYTES_PER_LOOKUP: usize = 512;
 /// Searching this many bytes of a collection takes about as long as looking a key up.
@@ -49,13 +50,25 @@ struct Needs {
     cells_twice: usize,
     /// The work, in lookups of a key.
     cost: usize,
+    count: usize,
+    /// What a script needs only shows when it runs.
+    has_script: bool,
+    has_flush: bool,
+}
+
+/// The key of a [`Growth`]. Where there are databases, it begins with the selected one.
+fn place_of(machine: &KvMachine, key: &Bytes) -> Bytes {
+    match machine.has_trees() {
+        true => [&[machine.keyspace.selected()], &key[..]].concat().into(),
+        false => key.clone(),
+    }
 }
 
 impl Needs {
     #[inline(never)]
     fn longest(&self, machine: &KvMachine, key: &Bytes) -> usize {
-        let known = self.keys.get(key).map(|growth| growth.longest as usize);
-        known.or_else(|| machine.value_length(key)).unwrap_or(0)
+        let known = self.keys.get(&place_of(machine, key)).map(|growth| growth.longest as usize);
+        known.unwrap_or_else(|| machine.length_with(key, 0))
     }
 
     #[inline(never)]
@@ -65,9 +78,40 @@ impl Needs {
         let growth = Growth { longest: longest as u32, cells: cells as u32 };
         self.cells += cells;
         self.cost += 1 + length / BYTES_PER_LOOKUP;
-        if let Some(before) = self.keys.insert(key.clone(), growth) {
+        if let Some(before) = self.keys.insert(place_of(machine, key), growth) {
             self.cells -= before.cells as usize;
             self.cells_twice = self.cells_twice.max(cells);
+        }
+    }
+
+    /// Adds a command, and follows its change of the database.
+    fn add(&mut self, machine: &mut KvMachine, command: &Command) {
+        if let Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)) =
+            command
+        {
+            self.cost += self.longest(machine, call.key()) / COLLECTION_BYTES_PER_LOOKUP;
+        }
+        match command {
+            Command::Write(Write::Flush | Write::FlushAll) => {
+                self.keys = Growths::new();
+                self.cost += FLUSH_COST;
+                self.has_flush = true;
+            }
+            Command::Write(Write::Eval(_)) => self.has_script = true,
+            Command::Write(Write::LoadScript(_)) => self.cost += LOAD_COST,
+            Command::Write(Write::TransferTo { from, to, database, .. }) => {
+                let length = self.longest(machine, from);
+                machine.within(*database, |machine| self.add_write(machine, to, length));
+            }
+            Command::Write(write) => write.lengths(machine.has_trees(), |key, source, length| {
+                self.add_write(machine, key, length(self.longest(machine, source)));
+            }),
+            Command::Read(Read::BitCount(key, _) | Read::BitPos(BitPos { key, .. })) => {
+                self.cost += self.longest(machine, key) / BYTES_PER_LOOKUP;
+            }
+            Command::Read(read) => self.cost += read.cost(),
+            Command::Local(Local::Select(database)) => machine.keyspace.select(*database),
+            Command::Local(_) | Command::Service(_) => {}
         }
     }
 }
@@ -75,26 +119,49 @@ impl Needs {
 impl KvMachine {
     /// Executes all commands, unless a watched key has changed. The reply contains those of the commands.
     pub(super) fn execute_all(&mut self, grant: Grant, transaction: &Transaction) -> Reply {
-        if transaction.watched().any(|(key, mark)| self.watch_mark(key) != mark) {
+        let has_changed = |(database, key, mark)| self.watch_mark(database, key) != mark;
+        if transaction.watched().any(has_changed) {
             return Reply::NilArray;
         }
-        let (count, has_script) = match self.admit(transaction) {
-            Ok(found) => found,
+        let needs = self.within(self.keyspace.selected(), |machine| machine.admit(transaction));
+        let Needs { count, has_script, has_flush, .. } = match needs {
+            Ok(needs) => needs,
             Err(refusal) => return refusal,
         };
         if has_script {
             return self.within_limits(grant, &mut |run| run.execute_all(transaction));
         }
+        if has_flush && self.has_trees() {
+            // The flush has to know what this entry has written before it, and ends the recording.
+            self.keyspace.begin_undo();
+        }
         let mut replies = Vec::with_capacity(count);
         let mut left = limits::KV_REPLY_MAX_BYTES;
-        for command in transaction.commands() {
-            let answer = match command {
+        for words in transaction.words() {
+            let answer = match self.parse(&words) {
                 Ok(command) => self.execute_part(grant, command, Some(replies.len())),
                 Err(error) => error.reply().into(),
             };
             replies.push(self.resolve_within(answer, &mut left));
         }
+        self.keyspace.end_undo();
         Reply::Array(replies)
+    }
+
+    /// Parses a command of a transaction or a script, as all members do.
+    pub(super) fn parse(&self, words: &[Bytes]) -> Result<Command, CommandError> {
+        let command = Command::parse(words)?;
+        if self.has_trees() { Ok(command) } else { command.before_databases() }
+    }
+
+    /// Runs a function with keys referring to a database.
+    #[inline]
+    pub(crate) fn within<T>(&mut self, database: u8, run: impl FnOnce(&mut KvMachine) -> T) -> T {
+        let before = self.keyspace.selected();
+        self.keyspace.select(database);
+        let result = run(self);
+        self.keyspace.select(before);
+        result
     }
 
     /// Executes the command at a position of a transaction, or one of a script.
@@ -106,6 +173,7 @@ impl KvMachine {
     ) -> Answer {
         match command {
             Command::Write(write) => self.execute(grant, &write),
+            Command::Read(Read::Collection(call)) => self.execute_call(&call, false),
             Command::Read(read) => self.read(&read, self.clock_ms()),
             Command::Local(local) => self.execute_local(local, position).into(),
             Command::Service(_) => NOT_ALLOWED.into(),
@@ -116,7 +184,11 @@ impl KvMachine {
         match local {
             Local::Ping(None) => Reply::Simple("PONG"),
             Local::Ping(Some(text)) | Local::Echo(text) => Reply::Bulk(text),
-            Local::Select | Local::Unwatch => Reply::Ok,
+            Local::Select(database) => {
+                self.keyspace.select(database);
+                Reply::Ok
+            }
+            Local::Unwatch => Reply::Ok,
             Local::Publish(message) => {
                 if let Some(events) = &mut self.events {
                     events.messages.push(Publication { position, message });
@@ -130,11 +202,7 @@ impl KvMachine {
 
     /// Turns an answer into a reply, if its keys and values have at most `left` bytes.
     pub(super) fn resolve_within(&mut self, answer: Answer, left: &mut usize) -> Reply {
-        let field = match &answer {
-            Answer::List(list) => list.field,
-            Answer::Reply(_) | Answer::Value(_) => Field::Value,
-        };
-        let bytes: usize = answer.items().map(|item| self.length_of(item, field)).sum();
+        let bytes = self.referenced_bytes(&answer);
         let Some(rest) = left.checked_sub(bytes + answer.size_bytes()) else {
             self.release(answer);
             return REPLY_TOO_LONG;
@@ -143,45 +211,19 @@ impl KvMachine {
         self.resolve(answer)
     }
 
-    /// Checks that the transaction fits the memory and time of one entry. Returns its number of commands,
-    /// and whether it runs a script, whose needs only show when it does.
-    fn admit(&self, transaction: &Transaction) -> Result<(usize, bool), Reply> {
+    /// Checks that the transaction fits the memory and time of one entry.
+    fn admit(&mut self, transaction: &Transaction) -> Result<Needs, Reply> {
         let mut needs = Needs::default();
-        let mut count = 0;
-        let mut has_script = false;
-        for command in transaction.commands() {
-            count += 1;
-            if let Ok(
-                Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call)),
-            ) = &command
-            {
-                needs.cost += needs.longest(self, call.key()) / COLLECTION_BYTES_PER_LOOKUP;
-            }
-            match &command {
-                Ok(Command::Write(Write::Flush)) => {
-                    needs.keys = Growths::new();
-                    needs.cost += FLUSH_COST;
-                }
-                Ok(Command::Write(Write::Eval(_))) => has_script = true,
-                Ok(Command::Write(Write::LoadScript(_))) => needs.cost += LOAD_COST,
-                Ok(Command::Write(write)) => write.lengths(|key, source, length| {
-                    needs.add_write(self, key, length(needs.longest(self, source)));
-                }),
-                Ok(Command::Read(Read::BitCount(key, _) | Read::BitPos(BitPos { key, .. }))) => {
-                    needs.cost += needs.longest(self, key) / BYTES_PER_LOOKUP;
-                }
-                Ok(Command::Read(read)) => needs.cost += read.cost(),
-                _ => {}
+        for words in transaction.words() {
+            needs.count += 1;
+            if let Ok(command) = self.parse(&words) {
+                needs.add(self, &command);
             }
             if needs.cells + needs.cells_twice > ENTRY_CELLS_MAX {
                 return Err(TOO_LARGE);
             }
         }
-        if needs.cost > limits::KV_TRANSACTION_COST_MAX {
-            Err(TOO_COSTLY)
-        } else {
-            Ok((count, has_script))
-        }
+        if needs.cost > limits::KV_TRANSACTION_COST_MAX { Err(TOO_COSTLY) } else { Ok(needs) }
     }
 }
 
@@ -205,7 +247,7 @@ mod tests {
     fn watch_a_and_b(bench: &Bench) -> Bytes {
         let mut watched = Vec::new();
         for key in [b"a", b"b"] {
-            Transaction::add_watched(&mut watched, key, bench.machine.watch_mark(key));
+            Transaction::add_watched(&mut watched, 0, key, bench.machine.watch_mark(0, key));
         }
         watched.into()
     }

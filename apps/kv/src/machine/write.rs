@@ -11,17 +11,17 @@ use keyspace::{CellId, ENTRY_CELLS_MAX, Kind, NEVER, Part, Properties, first_rel
 
 use super::answer::Answer;
 use super::events::Event;
-use super::transaction::{Growth, Growths, TOO_LARGE};
-use super::{KvMachine, Settings};
+use super::transaction::{Growth, Growths, NOT_ALLOWED, TOO_LARGE};
+use super::{KvMachine, RequestId, Settings};
 use crate::command::{
-    ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition,
-    WRONG_TYPE, Write,
+    Context, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition, WRONG_TYPE, Write,
 };
 use crate::resp::{Reply, parse_i64};
 
 /// The reply to a write for which there is not enough memory. The data is unchanged.
-pub const OUT_OF_MEMORY: Reply =
-    Reply::error("OOM command not allowed when used memory > 'maxmemory'.");
+pub const OUT_OF_MEMORY: Reply = Reply::error(OUT_OF_MEMORY_TEXT);
+/// The text of [`OUT_OF_MEMORY`].
+pub const OUT_OF_MEMORY_TEXT: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The reply to a command whose user has lost a right since it was allowed.
 pub const REVOKED: Reply = Reply::error(
@@ -47,11 +47,45 @@ impl KvMachine {
         self.policy = policy;
     }
 
-    /// Executes a write, unless the policy no longer allows it.
+    /// Executes the write of an entry, unless the policy no longer allows it.
     #[inline]
-    pub(super) fn execute_granted(&mut self, grant: Grant, write: &Write) -> Answer {
-        let is_allowed = self.policy.honours(grant);
-        if is_allowed { self.execute(grant, write) } else { REVOKED.into() }
+    pub(super) fn execute_request(
+        &mut self,
+        id: RequestId,
+        context: Context,
+        write: &Write,
+    ) -> Answer {
+        if !self.policy.honours(context.grant) {
+            return REVOKED.into();
+        }
+        self.keyspace.select(context.database);
+        let answer = match write {
+            Write::Collection(_) | Write::Waiters { .. } => self.execute_alone(id, context, write),
+            _ => self.execute(context.grant, write),
+        };
+        self.keyspace.select(0);
+        if self.keyspace.has_waiters() {
+            self.attend_waiters();
+        }
+        answer
+    }
+
+    /// Executes a write that can do more if it has an entry to itself.
+    #[inline(never)]
+    fn execute_alone(&mut self, id: RequestId, context: Context, write: &Write) -> Answer {
+        match (self.refusal_of(write), write) {
+            (None, Write::Collection(call)) => match self.execute_call(call, true) {
+                Answer::Reply(Reply::Nil | Reply::NilArray) if call.timeout().is_some() => {
+                    self.block(id, context, call).into()
+                }
+                answer => answer,
+            },
+            (None, Write::Waiters { are_waiting, sequences }) => {
+                self.update_waiters(id, *are_waiting, sequences);
+                Reply::Ok.into()
+            }
+            (refusal, _) => refusal.unwrap_or(NOT_ALLOWED).into(),
+        }
     }
 
     /// Executes a write at the current time of the cluster's clock.
@@ -61,7 +95,8 @@ impl KvMachine {
         }
         match write {
             Write::Set(set) => self.set(set),
-            Write::Collection(call) => self.change_collection(call).into(),
+            Write::Collection(call) => self.execute_call(call, false),
+            Write::Waiters { .. } => NOT_ALLOWED.into(),
             Write::GetDel(key)
             | Write::Append { key, .. }
             | Write::GetEx { key, .. }
@@ -97,9 +132,9 @@ impl KvMachine {
             }
             Write::Persist(key) => self.persist(key).into(),
             Write::Flush => {
-                self.flush();
-                Reply::Ok.into()
+                self.flush(self.keyspace.selected()..self.keyspace.selected() + 1).into()
             }
+            Write::FlushAll => self.flush(0..acl::DATABASES).into(),
             Write::Notify(classes) => {
                 self.history.notifications = *classes;
                 Reply::Ok.into()
@@ -117,7 +152,10 @@ impl KvMachine {
             Write::ExpireAt { key, unix_ms, condition } => {
                 self.expire(key, self.time_of_unix(*unix_ms), *condition).into()
             }
-            Write::Transfer { from, to, mode } => self.transfer(from, to, *mode).into(),
+            Write::Transfer { from, to, mode } => self.transfer(from, to, *mode, None).into(),
+            Write::TransferTo { from, to, mode, database } => {
+                self.transfer(from, to, *mode, Some(*database)).into()
+            }
             Write::SetRange { key, offset, bytes } => {
                 self.overwrite(key, *offset as usize, bytes, Event::SetRange).into()
             }
@@ -157,6 +195,9 @@ impl KvMachine {
             | Write::Expire { .. }
             | Write::Persist(_)
             | Write::Flush
+            | Write::FlushAll
+            | Write::Waiters { .. }
+            | Write::TransferTo { .. }
             | Write::Notify(_)
             | Write::Eval(_)
             | Write::LoadScript(_)
@@ -173,13 +214,14 @@ impl KvMachine {
     /// Whether these keys may get values of these lengths. The keys must be different. Data that does not
     /// grow is always accepted.
     pub(super) fn has_room(&self, items: &[(&Bytes, usize)]) -> bool {
-        self.has_room_without(None, items)
+        self.has_room_without(None, 0, items)
     }
 
-    /// Like [`has_room`](Self::has_room), if another item is removed.
+    /// Like [`has_room`](Self::has_room), if another item is removed, and trees of so many cells are added.
     pub(super) fn has_room_without(
         &self,
         removed: Option<CellId>,
+        tree_cells: usize,
         items: &[(&Bytes, usize)],
     ) -> bool {
         let is_first_release = self.settings.version == 0;
@@ -188,8 +230,12 @@ impl KvMachine {
             false => self.keyspace.item_cells(key_bytes, value_bytes),
         };
         let cells = self.keyspace.cells();
-        let cost_of = |item| cost(cells.key_bytes(item), cells.value_bytes(item));
-        let grown: usize = items.iter().map(|(key, bytes)| cost(key.len(), *bytes)).sum();
+        let cost_of = |item| match is_first_release {
+            true => first_release_cost(cells.key_bytes(item), cells.stored_bytes(item)),
+            false => self.counted_cells(item),
+        };
+        let grown =
+            tree_cells + items.iter().map(|(key, bytes)| cost(key.len(), *bytes)).sum::<usize>();
         let (used, limit) = match is_first_release {
             true => (self.first_release_bytes(), limits::KV_FIRST_RELEASE_MAX_BYTES),
             false => (self.keyspace.data_cells(), self.data_cells_max()),
@@ -203,12 +249,20 @@ impl KvMachine {
         grown <= freed || used + (grown - freed) <= limit
     }
 
+    /// The cells that are freed with an item. While keys are being ordered, all of them count as ordered.
+    pub(super) fn counted_cells(&self, item: CellId) -> usize {
+        let cells = self.keyspace.cells();
+        let is_unordered = cells.database(item) == 0 && cells.metadata(item).is_none();
+        cells.cells_of(item) + usize::from(is_unordered && self.keyspace.has_order())
+    }
+
     pub(super) fn visible(&self, key: &[u8]) -> Option<CellId> {
         self.keyspace.get(key, self.clock_ms())
     }
 
+    /// The length of a string or a packed collection. That of a tree counts as a few bytes.
     pub(super) fn length(&self, item: CellId) -> usize {
-        self.keyspace.cells().value_bytes(item)
+        self.keyspace.cells().stored_bytes(item)
     }
 
     pub(super) fn deadline_of(&self, item: Option<CellId>) -> u64 {
@@ -237,6 +291,9 @@ impl KvMachine {
     ) {
         if self.events.is_some() {
             self.note_put(event, key);
+        }
+        if kind != Kind::String && self.keyspace.has_waiters() {
+            self.note_ready(kind, key);
         }
         let lease = if self.keyspace.has_order() { self.lease_after(key, event) } else { 0 };
         self.keyspace.put(key, value, Properties { kind, deadline_ms, lease });
@@ -337,7 +394,7 @@ impl KvMachine {
 
     /// A copy of the value, unless it is longer than `length_max`.
     pub(super) fn text_of(&self, item: CellId, length_max: usize) -> Option<Vec<u8>> {
-        let is_short = self.length(item) <= length_max;
+        let is_short = self.length(item) <= length_max && !self.keyspace.cells().is_tree(item);
         is_short.then(|| self.keyspace.cells().value(item).flatten().copied().collect())
     }
 
@@ -355,55 +412,6 @@ impl KvMachine {
         self.spend_on_bytes(length);
         self.put(key, &[head, Part::Bytes(tail)], deadline_ms, Event::Append);
         Reply::count(length)
-    }
-
-    fn expire(&mut self, key: &Bytes, deadline_ms: u64, condition: ExpireCondition) -> Reply {
-        let Some(item) = self.visible(key) else {
-            return Reply::Integer(0);
-        };
-        // The deadline of a key that never expires is greater than all others.
-        let before_ms = self.deadline_of(Some(item));
-        let holds = match condition {
-            ExpireCondition::Always => true,
-            ExpireCondition::NoDeadline => before_ms == NEVER,
-            ExpireCondition::Deadline => before_ms != NEVER,
-            ExpireCondition::Later | ExpireCondition::DeadlineLater => {
-                before_ms != NEVER && deadline_ms > before_ms
-            }
-            ExpireCondition::Earlier => deadline_ms < before_ms,
-            ExpireCondition::DeadlineEarlier => before_ms != NEVER && deadline_ms < before_ms,
-        };
-        if !holds {
-            return Reply::Integer(0);
-        }
-        if deadline_ms > self.clock_ms() && !self.can_copy(item) {
-            return OUT_OF_MEMORY;
-        }
-        self.set_deadline(item, deadline_ms);
-        Reply::Integer(1)
-    }
-
-    /// Changes the deadline of an item. A deadline that has passed removes it.
-    pub(super) fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
-        if deadline_ms > self.clock_ms() {
-            self.note_item(if deadline_ms == NEVER { Event::Persist } else { Event::Expire }, item);
-            self.keyspace.set_deadline(item, deadline_ms);
-        } else {
-            self.remove(item, Event::Del);
-        }
-    }
-
-    fn persist(&mut self, key: &Bytes) -> Reply {
-        match self.visible(key) {
-            Some(item) if self.deadline_of(Some(item)) != NEVER => {
-                if !self.can_copy(item) {
-                    return OUT_OF_MEMORY;
-                }
-                self.set_deadline(item, NEVER);
-                Reply::Integer(1)
-            }
-            Some(_) | None => Reply::Integer(0),
-        }
     }
 
     /// Memory in use, as counted by the first release, in bytes.

@@ -15,9 +15,9 @@ use bytes::Bytes;
 use crypto::Digest;
 use sessions::Coordinator;
 
-use super::client::{Origin, Phase, State};
+use super::client::{Client, Origin, Phase, State};
 use super::index::Entry;
-use super::notify::{KEYEVENT_PREFIX, KEYSPACE_PREFIX};
+use super::notify::key_of_notification;
 use super::{ClientId, KvService, SubmitError, Token};
 use crate::KvMachine;
 use crate::command::{Command, Credentials, Local, Read, Spec};
@@ -155,7 +155,9 @@ impl KvService {
             }
             None => Denied::Credential,
             Some(user) if !user.rights.allow(&permission) => Denied::Permission(permission.name),
-            Some(user) => command?.check(&user.rights, is_in_transaction).err()?,
+            Some(user) => {
+                command?.check_in(client.next_database(), &user.rights, is_in_transaction).err()?
+            }
         };
         let name = user.map_or(DEFAULT.into(), |user| user.name.clone());
         self.note_refusal(id, name.as_bytes(), denied);
@@ -266,20 +268,25 @@ impl KvService {
     }
 }
 
-impl super::client::Client {
+impl Client {
     fn address(&self) -> Option<SocketAddr> {
         if let Origin::Connection(address) = self.origin { Some(address) } else { None }
     }
 }
 
 impl KvMachine {
-    /// Executes a read, and leaves out the keys that a login may not read.
+    /// Executes a read, and leaves out the keys that the client may not read.
     #[inline]
-    pub(super) fn read_as(&mut self, login: Login, read: &Read, now_ms: u64) -> Answer {
-        let answer = self.read(read, now_ms);
-        if !matches!(read, Read::Keys(_) | Read::Scan(_)) {
-            return answer;
+    pub(super) fn read_as(&mut self, client: &Client, read: &Read, now_ms: u64) -> Answer {
+        let answer = self.within(client.database, |machine| machine.read(read, now_ms));
+        match read {
+            Read::Keys(_) | Read::Scan(_) => self.readable_keys(client.login, answer),
+            _ => answer,
         }
+    }
+
+    /// Leaves out the keys of a list that a login may not read.
+    pub(super) fn readable_keys(&mut self, login: Login, answer: Answer) -> Answer {
         match self.policy().caller(login) {
             Some(caller) if caller.has(|it| it.allow_all_keys(Access::Read)) => answer,
             caller => {
@@ -292,13 +299,11 @@ impl KvMachine {
 
     /// Whether a login may know of a message: notifications name keys.
     pub(super) fn shows(&self, login: Login, channel: &[u8], text: Option<&Bytes>) -> bool {
-        let key = match channel.strip_prefix(KEYSPACE_PREFIX) {
-            None if channel.starts_with(KEYEVENT_PREFIX) => text.map(|key| &key[..]),
-            key => key,
-        };
+        let key = key_of_notification(channel, text);
         self.policy().user(login).is_some_and(|user| {
-            let may_read =
-                |key| user.rights.may_use_database(0) && user.rights.allow_key(key, Access::Read);
+            let may_read = |(database, key)| {
+                user.rights.may_use_database(database) && user.rights.allow_key(key, Access::Read)
+            };
             (user.rights.allow_channel(channel) || is_announcement(channel))
                 && key.is_none_or(may_read)
         })

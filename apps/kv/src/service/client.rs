@@ -33,6 +33,13 @@ pub enum State {
     Writing {
         /// The size of the write in KiB, rounded down.
         kib: u16,
+        /// For a blocking command: the sequence number of the write.
+        waiter: Option<u64>,
+    },
+    /// A blocking command that waits for an element. The state machine has it.
+    Blocked {
+        /// The sequence number of its write.
+        sequence: u64,
     },
     /// A read that waits until this node's state is recent enough.
     Reading(Read),
@@ -119,6 +126,12 @@ pub struct Client {
     pub login: Login,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
+    /// The selected database. It only changes while no command is pending.
+    pub database: u8,
+    /// The database that the last command, a transaction, selects if it is executed.
+    pub selecting: Option<u8>,
+    /// Whether the last command is a blocking one that the client still wants.
+    pub is_blocking: bool,
     /// Whether the client has sent a command.
     pub has_spoken: bool,
     /// The client's name, its library and the version of that, separated by spaces. Initially empty.
@@ -174,6 +187,8 @@ impl Client {
     /// Whether the client's next command would be accepted.
     pub fn wants_input(&self) -> bool {
         self.phase == Phase::Open
+            && !self.is_blocking
+            && self.selecting.is_none()
             && !self.slots.back().is_some_and(|slot| slot.state.holds_input_back())
             && self.slots.len() < limits::KV_PIPELINE_MAX
             && self.weight.writes_kib < limits::KV_PIPELINE_WRITES_MAX_KIB
@@ -243,6 +258,12 @@ impl Client {
         self.first_slot += 1;
         if self.slots.is_empty() {
             self.slots = VecDeque::new();
+            self.is_blocking = false;
+            if let Some(database) = self.selecting.take()
+                && let State::Answered(Answer::Reply(Reply::Array(_))) = slot.state
+            {
+                self.database = database;
+            }
         }
         self.weight = self.weight.minus(slot.state.weight());
         let answerable = match slot.state {
@@ -255,6 +276,7 @@ impl Client {
             | State::Writing { .. }
             | State::Reading(_)
             | State::Counting(_)
+            | State::Blocked { .. }
             | State::Elsewhere { .. } => unreachable!("these are not answerable"),
         };
         Some(Due { token: slot.token, entry: slot.entry, answerable })
@@ -349,6 +371,7 @@ impl State {
             | State::Reading(_)
             | State::Confirmed(_)
             | State::Counting(_)
+            | State::Blocked { .. }
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
@@ -367,6 +390,7 @@ impl State {
             | State::Writing { .. }
             | State::Reading(_)
             | State::Counting(_)
+            | State::Blocked { .. }
             | State::Elsewhere { .. } => false,
         }
     }
@@ -377,7 +401,7 @@ impl State {
         match self {
             State::WriteToStart(draft) => Weight { held_bytes: draft.length(), ..none },
             State::ReadToStart(read) => Weight { held_bytes: read.size_bytes(), ..none },
-            State::Writing { kib } => Weight { writes: 1, writes_kib: *kib, ..none },
+            State::Writing { kib, .. } => Weight { writes: 1, writes_kib: *kib, ..none },
             State::Reading(read) | State::Confirmed(read) => Weight {
                 reads: 1,
                 barriers: read.is_barrier().into(),
@@ -386,7 +410,7 @@ impl State {
             },
             State::Deferred(local) => Weight { held_bytes: local.size_bytes(), ..none },
             State::Counting(reply) => Weight { held_bytes: reply.size_bytes(), ..none },
-            State::Elsewhere { .. } => none,
+            State::Elsewhere { .. } | State::Blocked { .. } => none,
             State::Answered(answer) | State::Switched(_, answer) => {
                 Weight { held_bytes: answer.size_bytes(), ..none }
             }

@@ -6,11 +6,12 @@ use base::{Instant, LogIndex, limits};
 use sessions::Coordinator;
 
 use super::client::{Answerable, Due, Origin, Phase, Slot, State};
+use super::deadlines::UNKNOWN_OUTCOME;
 use super::index::Entry;
 use super::replicate::ticket;
 use super::{ClientId, KvService, Output, Token};
 use crate::command::{Local, Read};
-use crate::machine::Answer;
+use crate::machine::{Answer, BLOCKED};
 use crate::resp::Reply;
 use crate::{KvMachine, Mutant};
 
@@ -72,6 +73,8 @@ impl KvService {
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
             && !known.waits_for_change(client, &self.machine, &mut self.waiting)
+            && !(known.listed_pattern().is_some()
+                && (self.search.is_some() || self.machine.needs_search()))
             && !self.publishers.hold_back(client, known, &self.census)
             && let Some(Due { token, entry, answerable }) = known.pop_if_answerable(is_restoring)
         {
@@ -103,10 +106,9 @@ impl KvService {
                     answer
                 }
                 Answerable::Read(read) => {
+                    let answer = self.machine.read_as(known, &read, coordinator.now_ms(self.now));
                     *budget = budget.saturating_sub(self.machine.cost_of(&read));
                     self.is_paused = *budget == 0 && matches!(read, Read::Collection(_));
-                    let answer =
-                        self.machine.read_as(known.login, &read, coordinator.now_ms(self.now));
                     self.counters.count_read(&read, &answer);
                     answer
                 }
@@ -138,7 +140,13 @@ impl KvService {
             known.phase = Phase::Finished;
             self.outputs.push_back(Output::Close { client });
         }
+        self.needs_coordinator |= self.blocking.cancel_if_closing(client, known);
         self.buffered_bytes += known.buffered_bytes();
+        if known.listed_pattern().is_some() && *budget > 0 && !is_restoring {
+            self.search_keys(client);
+            self.is_paused = true;
+            *budget = 0;
+        }
         if *budget == 0 {
             self.list(client);
         }
@@ -192,6 +200,7 @@ impl KvService {
             | State::Reading(_)
             | State::Confirmed(_)
             | State::Counting(_)
+            | State::Blocked { .. }
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
@@ -210,14 +219,18 @@ impl KvService {
             return;
         };
         let number = known.next_slot() - 1;
+        let is_blocking = known.is_blocking;
         let kib = (draft.length() / 1024) as u16;
         self.has_reads_before_writes |= known.weight.reads > 0;
         self.deadlines.remove(&Entry::deadline(deadline, client, number));
         if let Some(State::WriteToStart(draft)) =
-            self.set_state(client, number, State::Writing { kib })
+            self.set_state(client, number, State::Writing { kib, waiter: None })
         {
             let sequence =
                 coordinator.submit_write(ticket(client, number), draft, deadline, self.now);
+            if is_blocking {
+                self.set_state(client, number, State::Writing { kib, waiter: Some(sequence) });
+            }
             self.observation.tell(token, |observer| observer.write_started(token, sequence));
         }
     }
@@ -252,6 +265,19 @@ impl KvService {
         let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number)) else {
             return self.machine.release(answer);
         };
+        if let State::Writing { waiter: Some(sequence), .. } = slot.state {
+            match &answer {
+                Answer::Reply(reply) if *reply == BLOCKED => {
+                    return self.block(client, number, sequence);
+                }
+                Answer::Reply(reply) if *reply == UNKNOWN_OUTCOME => {
+                    self.cancel_waiter(client, number, sequence);
+                    self.set_state(client, number, State::Answered(answer));
+                    return self.list(client);
+                }
+                _ => {}
+            }
+        }
         slot.entry = entry;
         self.set_state(client, number, State::Answered(answer));
         self.list(client);

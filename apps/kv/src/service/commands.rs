@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::command::{self, Command, Keys, OtherCommands, Spec, TABLE, Write};
+use crate::command::{self, Command, Keys, OtherCommands, Read, Spec, TABLE, Write};
 use crate::resp::Reply;
 
 /// Calls `add` with the command of each name, or with all commands if there are no names.
@@ -65,6 +65,16 @@ pub fn keys(words: &[Bytes], others: OtherCommands) -> Reply {
     {
         return Reply::Array(keys.iter().cloned().map(Reply::Bulk).collect());
     }
+    if let Ok(Command::Write(Write::Collection(call)) | Command::Read(Read::Collection(call))) =
+        Command::parse(words)
+        && spec.flags.contains(&"movablekeys")
+    {
+        let mut keys = Vec::from_iter(call.keys().map(|(key, _)| Reply::Bulk(key.clone())));
+        if spec.name == "sort" {
+            keys.reverse();
+        }
+        return Reply::Array(keys);
+    }
     // The key of `OBJECT` and `MEMORY` belongs to their subcommands, which the table does not list.
     let KeyPositions { first, last, step } = match (spec.name, words.len()) {
         ("object", 3) | ("memory", 3..) => KeyPositions { first: 2, last: 2, step: 1 },
@@ -76,7 +86,7 @@ pub fn keys(words: &[Bytes], others: OtherCommands) -> Reply {
     if !spec.accepts(words.len()) {
         return Reply::error("ERR Invalid number of arguments specified for command");
     }
-    let last = usize::try_from(last).unwrap_or(words.len() - 1);
+    let last = usize::try_from(last).unwrap_or(words.len().saturating_add_signed(last as isize));
     let keys = words[first as usize..=last].chunks(step as usize);
     Reply::Array(keys.map(|words| Reply::Bulk(words[0].clone())).collect())
 }
@@ -84,17 +94,20 @@ pub fn keys(words: &[Bytes], others: OtherCommands) -> Reply {
 /// Which words of a command are keys, as Redis reports that. All fields are 0 if there are no keys.
 struct KeyPositions {
     first: i64,
-    /// The position of the last key; -1 stands for the last word.
+    /// The position of the last key; -1 stands for the last word, and -2 for the one before.
     last: i64,
     step: i64,
 }
 
 fn positions(spec: &Spec) -> KeyPositions {
     match spec.keys {
-        Keys::None => KeyPositions { first: 0, last: 0, step: 0 },
-        Keys::First => KeyPositions { first: 1, last: 1, step: 1 },
+        Keys::None | Keys::Counted | Keys::CountedSecond => {
+            KeyPositions { first: 0, last: 0, step: 0 }
+        }
+        Keys::First | Keys::FirstAndCounted => KeyPositions { first: 1, last: 1, step: 1 },
         Keys::FirstTwo => KeyPositions { first: 1, last: 2, step: 1 },
         Keys::All => KeyPositions { first: 1, last: -1, step: 1 },
+        Keys::AllButLast => KeyPositions { first: 1, last: -2, step: 1 },
         Keys::Pairs => KeyPositions { first: 1, last: -1, step: 2 },
     }
 }

@@ -79,6 +79,7 @@ impl KvService {
         let client = self.client(id);
         client.protocol = Protocol::default();
         client.replying = Replying::On;
+        client.database = 0;
         if client.origin != Origin::Internal {
             client.login = acl::Login::ANONYMOUS;
         }
@@ -150,10 +151,11 @@ impl KvService {
             (true, Some(_)) => "x",
             (true, None) => "N",
         };
+        let database = client.database;
         let patterns = client.topics.iter().filter(|topic| topic.is_pattern()).count();
         writeln!(
             lines,
-            "id={} addr={address} name={} age={} idle={} flags={flags} db=0 sub={} psub={patterns} multi={} \
+            "id={} addr={address} name={} age={} idle={} flags={flags} db={database} sub={} psub={patterns} multi={} \
              qbuf={} qbuf-free=0 argv-mem=0 obl=0 oll={} omem={} tot-mem={} events=r cmd=NULL user={} \
              resp={} lib-name={} lib-ver={}",
             id.0,

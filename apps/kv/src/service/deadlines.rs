@@ -41,6 +41,7 @@ impl KvService {
                 Some(State::Elsewhere { is_write: false }) => NOT_READ,
                 Some(
                     State::Writing { .. }
+                    | State::Blocked { .. }
                     | State::Confirmed(_)
                     | State::Counting(_)
                     | State::Answered(_)

@@ -2,12 +2,14 @@
 //!
 //! A transaction or a script can publish on any channel, so a gap in the log concerns all subscribers.
 
+use alloc::string::String;
+
 use base::{Duration, Instant, limits};
 
 use super::client::{Phase, State};
 use super::deadlines::NOT_READ;
 use super::index::{Cursor, Entry};
-use super::notify::KEYSPACE_PREFIX;
+use super::notify::{keyevent_prefix, keyspace_prefix};
 use super::subscriptions::Topic;
 use super::{ClientId, KvService, Token};
 use crate::command::{Local, Read, Subscription};
@@ -44,13 +46,18 @@ impl KvService {
 
     /// When to give up on the clients that listen, unless a leader appears.
     pub(super) fn listeners_deadline(&self) -> Option<Instant> {
-        self.cut_off_at.filter(|_| !self.subscribers.is_empty() || !self.waiting.is_empty())
+        self.cut_off_at.filter(|_| {
+            !self.subscribers.is_empty()
+                || !self.waiting.is_empty()
+                || !self.blocking.commands.is_empty()
+        })
     }
 
     /// Tells all clients that listen that this node is cut off.
     #[cold]
     pub(super) fn end_listeners(&mut self) {
         self.end_subscribers(Cursor::all(), &CUT_OFF);
+        self.end_blocked();
         while let Some(Entry { client, number, .. }) = self.waiting.pop_first() {
             self.end_read(client, number, NOT_READ.into());
         }
@@ -66,10 +73,13 @@ impl KvService {
 
     /// `FLUSHALL` cannot name its keys in bounded time. Tells those who may expect to hear of deletions.
     #[cold]
-    pub(super) fn end_keyspace_subscribers(&mut self) {
+    pub(super) fn end_keyspace_subscribers(&mut self, database: u8) {
         let wanted = self.machine.notifications();
         if wanted.has(b'g') && (wanted.has(b'K') || wanted.has(b'E')) {
-            for id in self.find_clients(&|_, client| client.topics.iter().any(may_have_deletions)) {
+            let channels = [keyspace_prefix(database), keyevent_prefix(database) + "del"];
+            for id in self.find_clients(&|_, client| {
+                client.topics.iter().any(|it| may_have_deletions(it, &channels))
+            }) {
                 self.end_subscriber(id, &FLUSHED);
             }
         }
@@ -88,12 +98,12 @@ impl KvService {
     }
 }
 
-fn may_have_deletions(topic: &Topic) -> bool {
-    const OF_KEY: &[u8] = KEYSPACE_PREFIX;
-    const OF_EVENT: &[u8] = b"__keyevent@0__:del";
+/// `channels` are the beginning of those that name a key, and the one that names the event.
+fn may_have_deletions(topic: &Topic, channels: &[String; 2]) -> bool {
+    let [of_key, of_event] = channels.each_ref().map(String::as_bytes);
     let name = &topic.name[..];
     let special = name.iter().position(|byte| topic.is_pattern() && b"*?[\\".contains(byte));
-    name.starts_with(OF_KEY)
-        || name == OF_EVENT
-        || special.is_some_and(|at| [OF_KEY, OF_EVENT].iter().any(|it| it.starts_with(&name[..at])))
+    name.starts_with(of_key)
+        || name == of_event
+        || special.is_some_and(|at| [of_key, of_event].iter().any(|it| it.starts_with(&name[..at])))
 }

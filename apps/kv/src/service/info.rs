@@ -131,7 +131,7 @@ fn server(service: &KvService, coordinator: &Coordinator) -> String {
 }
 
 fn clients(service: &KvService, _: &Coordinator) -> String {
-    let blocked = service.waiting.len();
+    let blocked = service.waiting.len() + service.blocking.commands.len();
     format!(
         "connected_clients:{}\r\n\
          maxclients:{}\r\n\
@@ -234,12 +234,10 @@ fn replication(service: &KvService, coordinator: &Coordinator) -> String {
 }
 
 fn keyspace(service: &KvService, _: &Coordinator) -> String {
-    if service.machine.is_empty() {
-        return String::new();
-    }
-    format!(
-        "db0:keys={},expires={},avg_ttl=0\r\n",
-        service.machine.len(),
-        service.machine.deadlines()
-    )
+    let keyspace = service.machine.keyspace();
+    let line = |database| {
+        let (keys, expires) = (keyspace.len_of(database), keyspace.deadlines_of(database));
+        (keys > 0).then(|| format!("db{database}:keys={keys},expires={expires},avg_ttl=0\r\n"))
+    };
+    (0..acl::DATABASES).filter_map(line).collect()
 }

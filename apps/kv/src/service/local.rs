@@ -22,7 +22,7 @@ pub(super) const REDIS_VERSION: &str = "7.0.15";
 const SETTINGS: &[(&str, Setting)] = &[
     ("appendfsync", Setting::Fixed("always")),
     ("appendonly", Setting::Fixed("yes")),
-    ("databases", Setting::Fixed("1")),
+    ("databases", Setting::Number(|_| acl::DATABASES.into())),
     ("maxclients", Setting::Number(|service| service.facts.clients_max)),
     ("maxmemory", Setting::Number(|service| service.machine.memory_max_bytes())),
     ("maxmemory-policy", Setting::Fixed("noeviction")),
@@ -66,7 +66,11 @@ impl KvService {
             }
             Local::Ping(None) => Reply::Simple("PONG"),
             Local::Ping(Some(text)) | Local::Echo(text) => Reply::Bulk(text),
-            Local::Select | Local::ClientAccepted => Reply::Ok,
+            Local::Select(database) => {
+                self.client(id).database = database;
+                Reply::Ok
+            }
+            Local::ClientAccepted => Reply::Ok,
             Local::Auth(given) => self.authenticate(id, &given).err().unwrap_or(Reply::Ok),
             Local::Hello { protocol, name, auth } => {
                 if let Some(Err(error)) = auth.map(|given| self.authenticate(id, &given)) {

@@ -5,6 +5,8 @@
 //! idle client that uses memory is disconnected with an error. When memory is exhausted, so is the client
 //! that uses most.
 
+use alloc::boxed::Box;
+
 use base::{Duration, Instant, limits};
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
@@ -132,7 +134,7 @@ impl KvService {
 
     /// The memory for commands and replies that scripts and the list of changes leave.
     #[inline(always)]
-    fn buffers_max(&self) -> usize {
+    pub(super) fn buffers_max(&self) -> usize {
         let taken = self.machine.script_bytes() + self.machine.keyspace().history_heap_bytes();
         let left = self.memory.limits.buffers.saturating_sub(taken);
         left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES)
@@ -240,10 +242,24 @@ impl KvService {
 
     /// Disconnects clients while memory is short: idle ones, and if memory is exhausted, those that use most.
     pub(super) fn relieve(&mut self) {
+        if self.machine.keyspace().is_held_up_by_trees() {
+            self.evict_outdated();
+        }
         if self.is_short_of_memory() {
             self.evict();
         } else {
             self.memory.look_at = None;
+        }
+    }
+
+    /// Entries wait for memory, so disconnects the client that may keep the most of it in old collections.
+    #[cold]
+    fn evict_outdated(&mut self) {
+        let outdated = |(id, client): (&ClientId, &Box<Client>)| {
+            (client.replies.outdated_bytes(&self.machine), *id)
+        };
+        if let Some((1.., client)) = self.clients.iter().map(outdated).max() {
+            self.disconnect(client);
         }
     }
 
@@ -255,7 +271,9 @@ impl KvService {
                 self.now.since(client.moved_at) >= IDLE_MAX
                     && (client.input_bytes + client.replies.total_bytes() >= SHORT_COMMAND_BYTES
                         || self.machine.owes_memory_of_replies()
-                            && client.replies.orphan_bytes(&self.machine) > 0)
+                            && client.replies.orphan_bytes(&self.machine)
+                                + client.replies.outdated_bytes(&self.machine)
+                                > 0)
             };
             for client in self.find_clients(&is_idle) {
                 self.disconnect(client);
@@ -314,7 +332,13 @@ impl KvService {
         slots: impl IntoIterator<Item = Slot>,
         first: u64,
     ) {
+        self.abandon_search(Some(client));
         for (slot, number) in slots.into_iter().zip(first..) {
+            if let State::Writing { waiter: Some(sequence), .. } | State::Blocked { sequence } =
+                slot.state
+            {
+                self.cancel_waiter(client, number, sequence);
+            }
             if origin != Origin::Internal {
                 self.observation.cancel(slot.token);
             }

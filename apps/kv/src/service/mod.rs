@@ -14,16 +14,19 @@
 
 mod access;
 mod admitting;
+mod blocking;
 mod census;
 mod client;
 mod client_queue;
 mod commands;
 mod connections;
 mod deadlines;
+mod encoding;
 mod failover;
 mod gaps;
 mod index;
 mod info;
+mod key_search;
 mod local;
 mod memory;
 mod notify;
@@ -51,6 +54,7 @@ use sessions::{Coordinator, Ticket};
 
 use crate::KvMachine;
 use crate::command::{OtherCommands, ServiceCommand};
+use crate::machine::KeySearch;
 use crate::resp::Reply;
 pub use access::ClientLogin;
 use client::{Client, Origin, Phase};
@@ -189,6 +193,9 @@ pub struct KvService {
     deadlines: Index,
     /// The commands that wait for a key to change, by the hash of the key.
     waiting: Index,
+    blocking: blocking::Blocking,
+    /// The `KEYS` that is being executed in steps, and its client.
+    search: Option<(ClientId, KeySearch)>,
     /// The topics of all clients, by their position, with their place in [`Client::topics`].
     subscribers: Index,
     /// Invariant: counts the distinct topics in `subscribers`.
@@ -216,11 +223,12 @@ impl KvService {
     /// Creates a service with this state machine and this much memory for clients, at least
     /// [`ClientMemory::MIN`]. The coordinator must be new, and every later call must get the same one.
     pub fn with_machine(
-        machine: KvMachine,
+        mut machine: KvMachine,
         memory: ClientMemory,
         coordinator: &mut Coordinator,
         now: Instant,
     ) -> KvService {
+        machine.set_origin(coordinator.config().id, coordinator.config().epoch);
         coordinator.set_write_bytes_max(memory.writes);
         coordinator.observe_clock(machine.sessions(), now);
         coordinator.set_first_release(machine.settings().version == 0);
@@ -243,6 +251,8 @@ impl KvService {
             has_reads_before_writes: false,
             deadlines: Index::new(),
             waiting: Index::new(),
+            blocking: blocking::Blocking::default(),
+            search: None,
             subscribers: Index::new(),
             topics: TopicCounts::default(),
             replayed: LogIndex(0),
@@ -349,6 +359,7 @@ impl KvService {
         }
         self.now = self.now.max(now);
         self.complete_counts();
+        self.blocking.handle_timeout(now);
         self.advance(coordinator, now);
     }
 
@@ -363,6 +374,7 @@ impl KvService {
             self.memory.poll_timeout(),
             self.listeners_deadline(),
             self.census.poll_timeout(),
+            self.blocking.renew_at,
         ])
     }
 
@@ -399,7 +411,7 @@ impl KvService {
     /// Frees some memory that is no longer needed. Returns whether there is more.
     pub fn reclaim(&mut self) -> bool {
         self.machine.reclaim();
-        if self.machine.owes_memory_of_replies() {
+        if self.machine.owes_memory_of_replies() || self.machine.keyspace().is_held_up_by_trees() {
             self.relieve();
         }
         self.machine.can_reclaim()
@@ -432,6 +444,10 @@ impl KvService {
         self.answer_reads(coordinator);
         while let Some(ended) = coordinator.poll_ended() {
             self.conclude(ended.ticket, ended.result);
+        }
+        if self.blocking.has_writes() {
+            // Before the writes of clients can take all room.
+            self.write_waiters(coordinator);
         }
         self.admit_writes(coordinator);
         self.serve_clients(coordinator);

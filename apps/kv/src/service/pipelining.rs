@@ -30,17 +30,14 @@ impl KvService {
         let Some(known) = self.clients.get(&client).filter(|known| known.weight.reads > 0) else {
             return;
         };
-        let login = known.login;
         for number in known.first_slot..write {
-            let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number))
-            else {
-                return;
-            };
+            let Some(known) = self.clients.get(&client) else { return };
+            let Some(slot) = known.slots.get((number - known.first_slot) as usize) else { return };
             match &slot.state {
                 // The entry is out of order, and will have no effect.
                 State::Writing { .. } => return,
                 State::Reading(read) | State::Confirmed(read) => {
-                    let answer = self.machine.read_as(login, read, coordinator.now_ms(self.now));
+                    let answer = self.machine.read_as(known, read, coordinator.now_ms(self.now));
                     self.counters.count_read(read, &answer);
                     self.end_read(client, number, answer);
                 }
@@ -71,6 +68,9 @@ impl KvService {
         number: u64,
         answer: crate::machine::Answer,
     ) {
+        if self.search.is_some() {
+            self.abandon_search(Some(client));
+        }
         if let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number)) {
             self.deadlines.remove(&index::Entry::deadline(slot.deadline, client, number));
             if let State::Reading(_) = slot.state {

@@ -119,7 +119,16 @@ impl KvService {
         if let Some(events) = self.machine.take_events() {
             self.notify(&events, &mut outcome);
         }
-        let Some(id) = request else { return };
+        if let Some(id) = request {
+            self.take_outcome(id, outcome, coordinator);
+        }
+        if self.machine.has_unblocked() {
+            self.answer_unblocked();
+        }
+    }
+
+    #[inline]
+    fn take_outcome(&mut self, id: RequestId, outcome: Outcome, coordinator: &mut Coordinator) {
         match outcome {
             Outcome::Executed(answer) => self.answer_write(id, answer, coordinator),
             Outcome::Repeated(reply) => self.answer_write(id, reply.into(), coordinator),

@@ -10,12 +10,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
 
-use keyspace::Bookmark;
-
+use super::encoding::{
+    Progress, copy, write_bulk, write_elements, write_item, write_list, write_published,
+};
 use super::published::Published;
 use crate::KvMachine;
-use crate::machine::{Answer, Field, List, Pinned};
-use crate::resp::{self, Protocol, Reply, encode_length};
+use crate::machine::{Answer, Elements, Field, List, Pinned};
+use crate::resp::{self, Protocol, Reply};
 
 /// Number of replies per block. A queue of blocks grows without copying replies.
 const BLOCK: usize = 128;
@@ -31,6 +32,7 @@ enum Pending {
     /// A value without RESP framing.
     Raw(Pinned),
     List(Box<List>),
+    Elements(Box<Elements>),
     Other(Box<Reply>),
     Published(Arc<Published>),
     /// Not a reply: the following ones use this protocol.
@@ -38,17 +40,6 @@ enum Pending {
 }
 
 const _: () = assert!(size_of::<Pending>() <= 24);
-
-/// How much of the first reply is encoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Progress {
-    /// Number of parts that are complete. The header of a list counts as one.
-    parts: usize,
-    /// Number of encoded bytes of the current part. `None` before its header is encoded.
-    offset: Option<u32>,
-    /// Where the last portion of the current part began, if that is an item.
-    bookmark: Bookmark,
-}
 
 /// Encoded bytes for which the caller had no room.
 #[derive(Debug)]
@@ -83,6 +74,7 @@ impl From<Answer> for Pending {
             Answer::Reply(reply) => Pending::Other(Box::new(reply)),
             Answer::Value(value) => Pending::Value(value),
             Answer::List(list) => Pending::List(list),
+            Answer::Elements(elements) => Pending::Elements(elements),
         }
     }
 }
@@ -94,6 +86,7 @@ impl Pending {
                 Pending::List(list) => {
                     size_of::<List>() + list.items.len() * size_of::<Option<Pinned>>()
                 }
+                Pending::Elements(elements) => elements.size_bytes(),
                 Pending::Other(reply) => reply.size_bytes(),
                 _ => 0,
             }
@@ -112,6 +105,7 @@ impl Pending {
             Pending::Simple(text) => Reply::Simple(text).into(),
             Pending::Value(value) | Pending::Raw(value) => Answer::Value(value),
             Pending::List(list) => Answer::List(list),
+            Pending::Elements(elements) => Answer::Elements(elements),
             Pending::Other(reply) => (*reply).into(),
             Pending::Published(_) | Pending::Protocol(_) => return None,
         })
@@ -214,16 +208,25 @@ impl Replies {
         }
     }
 
-    /// Memory of the orphaned items that these replies reference, in bytes.
-    pub fn orphan_bytes(&self, machine: &KvMachine) -> usize {
+    /// Adds up a number for each item that these replies reference.
+    fn sum_over_items(&self, of_item: &dyn Fn(&Pinned) -> usize) -> usize {
         let of = |pending: &Pending| match pending {
-            Pending::Value(value) | Pending::Raw(value) => machine.orphan_bytes_of(value),
-            Pending::List(list) => {
-                list.items.iter().flatten().map(|item| machine.orphan_bytes_of(item)).sum()
-            }
+            Pending::Value(value) | Pending::Raw(value) => of_item(value),
+            Pending::List(list) => list.items.iter().flatten().map(of_item).sum(),
+            Pending::Elements(elements) => of_item(elements.item()),
             _ => 0,
         };
         self.blocks.iter().flatten().map(of).sum()
+    }
+
+    /// Memory of the orphaned items that these replies reference, in bytes.
+    pub fn orphan_bytes(&self, machine: &KvMachine) -> usize {
+        self.sum_over_items(&|item| machine.orphan_bytes_of(item))
+    }
+
+    /// At most how much memory the old versions of collections take that these replies keep, in bytes.
+    pub fn outdated_bytes(&self, machine: &KvMachine) -> usize {
+        self.sum_over_items(&|item| machine.outdated_bytes_of(item))
     }
 
     /// Appends encoded replies to `bytes`, which must be shorter than `length`, up to that length.
@@ -284,6 +287,9 @@ impl Replies {
                     self.progress.offset = Some(offset as u32);
                     offset == machine.length_of(value, Field::Value)
                 }
+                Pending::Elements(elements) => {
+                    write_elements(&mut self.progress, machine, elements, protocol, length, bytes)
+                }
                 Pending::List(list) => {
                     write_list(&mut self.progress, machine, list, protocol, length, bytes)
                 }
@@ -293,108 +299,6 @@ impl Replies {
             }
         }
     }
-}
-
-/// Encodes more of a published message. Returns whether it is complete.
-#[inline(never)]
-fn write_published(
-    progress: &mut Progress,
-    message: &Published,
-    protocol: Protocol,
-    length: usize,
-    bytes: &mut Vec<u8>,
-) -> bool {
-    if mem::replace(&mut progress.parts, 1) == 0 {
-        message.encode_head(protocol, bytes);
-    }
-    let rest = |offset: usize| core::iter::once(&message.text[offset..]);
-    write_bulk(progress, message.text.len(), rest, length, bytes)
-}
-
-/// Encodes more of a list. Returns whether it is complete.
-fn write_list(
-    progress: &mut Progress,
-    machine: &KvMachine,
-    list: &List,
-    protocol: Protocol,
-    length: usize,
-    bytes: &mut Vec<u8>,
-) -> bool {
-    if progress.parts == 0 {
-        if let Some(cursor) = list.cursor {
-            encode_length('*', 2, bytes);
-            resp::encode(&Reply::from(alloc::format!("{cursor}")), protocol, bytes);
-        }
-        encode_length('*', list.items.len(), bytes);
-        progress.parts = 1;
-    }
-    while let Some(item) = list.items.get(progress.parts - 1) {
-        if bytes.len() >= length {
-            return false;
-        }
-        let is_done = match item {
-            Some(item) => write_item(progress, machine, item, list.field, length, bytes),
-            None => {
-                resp::encode(&Reply::Nil, protocol, bytes);
-                true
-            }
-        };
-        if !is_done {
-            return false;
-        }
-        progress.parts += 1;
-    }
-    true
-}
-
-fn write_item(
-    progress: &mut Progress,
-    machine: &KvMachine,
-    item: &Pinned,
-    field: Field,
-    length: usize,
-    bytes: &mut Vec<u8>,
-) -> bool {
-    let mut bookmark = mem::take(&mut progress.bookmark);
-    let rest = |offset| machine.read_from(item, field, offset, &mut bookmark);
-    let is_done = write_bulk(progress, machine.length_of(item, field), rest, length, bytes);
-    if !is_done {
-        progress.bookmark = bookmark;
-    }
-    is_done
-}
-
-/// Encodes more of a bulk string. Returns whether it is complete.
-fn write_bulk<'a, I: Iterator<Item = &'a [u8]>>(
-    progress: &mut Progress,
-    data_bytes: usize,
-    rest: impl FnOnce(usize) -> I,
-    length: usize,
-    bytes: &mut Vec<u8>,
-) -> bool {
-    let mut offset = progress.offset.take().unwrap_or_else(|| {
-        encode_length('$', data_bytes, bytes);
-        0
-    }) as usize;
-    offset += copy(rest(offset), length, bytes);
-    if offset < data_bytes {
-        progress.offset = Some(offset as u32);
-        return false;
-    }
-    bytes.extend_from_slice(b"\r\n");
-    true
-}
-
-/// Appends pieces until `bytes` contains `length` bytes. Returns how many bytes it has appended.
-fn copy<'a>(pieces: impl Iterator<Item = &'a [u8]>, length: usize, bytes: &mut Vec<u8>) -> usize {
-    let before = bytes.len();
-    for piece in pieces {
-        bytes.extend_from_slice(&piece[..piece.len().min(length.saturating_sub(bytes.len()))]);
-        if bytes.len() >= length {
-            break;
-        }
-    }
-    bytes.len() - before
 }
 
 #[cfg(test)]

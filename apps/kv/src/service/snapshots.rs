@@ -36,6 +36,7 @@ impl KvService {
         let to = restored.applied;
         assert!(to >= from, "a snapshot of {to} does not take the place of {from}");
         self.now = self.now.max(now);
+        self.abandon_search(None);
         coordinator.observe_clock(self.machine.sessions(), now);
         coordinator.set_first_release(self.machine.settings().version == 0);
         coordinator.handle_snapshot(self.machine.sessions(), self.now);

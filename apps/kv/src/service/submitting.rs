@@ -7,8 +7,8 @@ use sessions::Coordinator;
 use super::client::{Slot, State};
 use super::index::Entry;
 use super::{ClientId, KvService, Output, Question, SubmitError, Token};
-use crate::command::{Command, CommandError, Local, ServiceCommand, Write};
-use crate::machine::{OUT_OF_MEMORY, REVOKED};
+use crate::command::{Command, CommandError, Local, ServiceCommand, Transfer, Write};
+use crate::machine::{NEEDS_UPGRADE, OUT_OF_MEMORY, REVOKED};
 use crate::resp::Reply;
 
 /// The reply to a write that the cluster may or may not support.
@@ -63,10 +63,19 @@ impl KvService {
             Command::Local(local @ (Local::ConfigGet(_) | Local::ClientReply(_))) => {
                 State::Deferred(local)
             }
+            // Earlier commands are executed in the database that they were sent to.
+            Command::Local(local @ Local::Select(database)) if database != known.database => {
+                State::Deferred(local)
+            }
             // Earlier commands are executed with the rights by which they were allowed.
             Command::Local(local) if local.changes_login() => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local, coordinator),
             Command::Read(read) => State::ReadToStart(read),
+            Command::Write(write @ (Write::FlushAll | Write::TransferTo { .. }))
+                if !self.machine.has_trees() =>
+            {
+                self.admit_before_databases(client, write)
+            }
             Command::Write(write) => self.admit_write(client, &write),
             Command::Service(command) => self.pass_on(client, command),
         };
@@ -151,17 +160,39 @@ impl KvService {
     /// Rejects a write that some members do not support yet, or that certainly exceeds the memory limit,
     /// before it reaches the log. If the client has other pending commands, this is not certain, because they
     /// may free memory.
-    pub(super) fn admit_write(&self, client: ClientId, write: &Write) -> State {
-        if let Some(refusal) = self.machine.refusal_of(write) {
+    pub(super) fn admit_write(&mut self, client: ClientId, write: &Write) -> State {
+        let grant = self.grant_of(client);
+        let known = self.clients.get_mut(&client).expect("the caller has found the client");
+        let database = known.database;
+        let lacks_databases = database > 0 && !self.machine.has_trees();
+        if let Some(refusal) =
+            self.machine.refusal_of(write).or(lacks_databases.then_some(NEEDS_UPGRADE))
+        {
             return State::Answered(self.unless_replaying(refusal).into());
         }
-        let alone = self.clients.get(&client).is_some_and(|client| client.slots.is_empty());
-        if alone && self.machine.lacks_room_for(write) {
-            return State::Answered(OUT_OF_MEMORY.into());
-        }
-        State::WriteToStart(
-            write.draft(self.grant_of(client)).with_work(self.machine.work_bytes_of(write)),
-        )
+        known.is_blocking = matches!(write, Write::Collection(call) if call.timeout().is_some());
+        let is_alone = known.slots.is_empty();
+        self.machine.within(database, |machine| {
+            if is_alone && machine.lacks_room_for(write) {
+                return State::Answered(OUT_OF_MEMORY.into());
+            }
+            State::WriteToStart(
+                write.draft_in(database, grant).with_work(machine.work_bytes_of(write)),
+            )
+        })
+    }
+
+    /// Admits a write that is another one as long as the cluster has only database 0.
+    #[cold]
+    fn admit_before_databases(&mut self, client: ClientId, write: Write) -> State {
+        let is_move = matches!(write, Write::TransferTo { mode: Transfer::RenameNx, .. });
+        let refusal = match Command::Write(write).before_databases() {
+            _ if self.machine.applied() < self.replayed => REPLAYING,
+            Ok(Command::Write(write)) if !is_move => return self.admit_write(client, &write),
+            Err(error @ CommandError::SameObject) => error.reply(),
+            _ => NEEDS_UPGRADE,
+        };
+        State::Answered(refusal.into())
     }
 
     /// The entry that enables a command may be among those that a restart has yet to apply.

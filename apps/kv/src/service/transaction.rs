@@ -39,6 +39,8 @@ pub struct Queue {
     count: usize,
     /// Whether a command was refused. `EXEC` then executes none.
     is_broken: bool,
+    /// The database of the last `SELECT`.
+    database: Option<u8>,
     /// Whether a command is a `PUBLISH`.
     publishes: bool,
 }
@@ -77,13 +79,20 @@ impl KvService {
             Ok(Command::Read(Read::Watch(_))) if is_in_transaction => WATCH_INSIDE,
             Ok(command)
                 if is_in_transaction
-                    && command.needs_types()
-                    && self.machine.settings().version < TYPES_VERSION =>
+                    && command.needs_version() >= TYPES_VERSION
+                    && command.needs_version() > self.machine.settings().version =>
             {
                 return self.refuse(client, self.unless_replaying(NEEDS_UPGRADE), coordinator, now);
             }
             Ok(command) if is_in_transaction && !ends_transaction(command) => {
-                self.add_to_transaction(client, &words, is_for_transactions(command))?
+                let reply =
+                    self.add_to_transaction(client, &words, is_for_transactions(command))?;
+                if let Command::Local(Local::Select(database)) = command
+                    && let Some(queue) = &mut self.client(client).transaction
+                {
+                    queue.database = Some(*database);
+                }
+                reply
             }
             Err(error) if is_in_transaction && !error.aborts_transaction(&words) => {
                 self.add_to_transaction(client, &words, true)?
@@ -172,7 +181,12 @@ impl KvService {
         if queue.is_broken {
             return State::Answered(ABORTED.into());
         }
+        let known = self.client(client);
+        known.selecting = queue.database.filter(|database| *database != known.database);
         let transaction = Transaction { watched, commands: queue.commands.into() };
+        if !self.machine.has_trees() && transaction.watched().any(|(database, ..)| database > 0) {
+            return State::Answered(self.unless_replaying(NEEDS_UPGRADE).into());
+        }
         if queue.publishes && self.counts_everywhere() {
             self.count_for_transaction(client, &transaction, coordinator);
         }
@@ -217,7 +231,9 @@ fn is_for_transactions(command: &Command) -> bool {
     use Local::{Echo, Ping, Publish, Select, Unwatch};
     match command {
         Command::Write(_) | Command::Read(_) => true,
-        Command::Local(local) => matches!(local, Ping(_) | Echo(_) | Select | Unwatch | Publish(_)),
+        Command::Local(local) => {
+            matches!(local, Ping(_) | Echo(_) | Select(_) | Unwatch | Publish(_))
+        }
         Command::Service(_) => false,
     }
 }
@@ -242,6 +258,11 @@ impl Queue {
 }
 
 impl Client {
+    /// The database in which the next command is executed.
+    pub(super) fn next_database(&self) -> u8 {
+        self.transaction.as_ref().and_then(|queue| queue.database).unwrap_or(self.database)
+    }
+
     /// `WATCH`: remembers the mark of each key.
     pub(super) fn watch(&mut self, machine: &KvMachine, keys: &[Bytes]) -> Reply {
         for key in keys {
@@ -249,7 +270,7 @@ impl Client {
                 self.fail_watch();
                 return TOO_LONG;
             }
-            self.add_watched(key, machine.watch_mark(key));
+            self.add_watched(key, machine.watch_mark(self.database, key));
         }
         Reply::Ok
     }
@@ -264,7 +285,7 @@ impl Client {
     fn add_watched(&mut self, key: &[u8], mark: u64) {
         self.kept_bytes -= self.watched.capacity();
         reserve(&mut self.watched, Transaction::watched_length_of(key));
-        Transaction::add_watched(&mut self.watched, key, mark);
+        Transaction::add_watched(&mut self.watched, self.database, key, mark);
         self.kept_bytes += self.watched.capacity();
     }
 }

@@ -103,7 +103,7 @@ fn nodes_agree_on_versions_after_a_snapshot_of_the_first_release() {
     cluster.restart(2);
     cluster.catch_up(2);
     let seen = [1, 2, 3].map(|node| {
-        (version(cluster, node), cluster.node(node).service.machine().watch_mark(b"other"))
+        (version(cluster, node), cluster.node(node).service.machine().watch_mark(0, b"other"))
     });
     assert_eq!(seen, [seen[0]; 3]);
 }

@@ -1,7 +1,10 @@
 //! Tests of connections that send fast, read slowly, or use a lot of memory.
 
+mod blocking;
 mod collections;
 mod crowds;
+mod databases;
+mod large_collections;
 mod long_commands;
 mod notifications;
 mod scripts;
@@ -62,6 +65,13 @@ impl Server {
     fn with_types(count: u64) -> Server {
         let mut server = Server::new(count);
         server.agree_on(kv::machine::TYPES_VERSION);
+        server
+    }
+
+    /// A server whose cluster has agreed on the version with databases and large collections.
+    fn current(count: u64) -> Server {
+        let mut server = Server::new(count);
+        server.agree_on(kv::machine::APPLICATIONS_VERSION);
         server
     }
 
@@ -145,10 +155,18 @@ impl Server {
     fn commit(&mut self) {
         if self.commits {
             for payload in std::mem::take(&mut self.proposals) {
+                while !self.service.can_apply() && self.service.reclaim() {}
+                assert!(self.service.can_apply(), "nothing holds an entry up");
                 self.log_length += 1;
                 self.service.handle_applied(LogIndex(self.log_length), &payload, self.now);
             }
         }
+    }
+
+    /// Lets the store free its memory.
+    fn settle(&mut self) {
+        while self.service.reclaim() {}
+        self.service.check_invariants();
     }
 
     /// Offers bytes once. Returns how many were accepted.

@@ -6,7 +6,11 @@ use base::codec::{DecodeError, Reader};
 use base::limits;
 use bytes::Bytes;
 
-use super::{Command, CommandError, Local, ObjectField, Read, Spec, Write, codec, options, parse};
+use super::Transfer::{Copy, CopyReplace};
+use super::{
+    Command, CommandError, Keys, Local, ObjectField, Read, Spec, Write, codec, options, parse,
+};
+use crate::{APPLICATIONS_VERSION, TYPES_VERSION};
 
 /// The longest source of a script.
 pub const SCRIPT_MAX_BYTES: usize = 16 * 1024;
@@ -16,6 +20,11 @@ const SCRIPT_TOO_LONG: CommandError = CommandError::Other("ERR the script is lon
 const SCORE_MAX_BYTES: usize = 24;
 /// The longest result of `HINCRBY` and `HINCRBYFLOAT`.
 const SUM_MAX_BYTES: usize = 38;
+
+/// A collection becomes a tree when it gets more elements than this.
+pub const PACKED_ELEMENTS_MAX: usize = 128;
+/// A collection becomes a tree when its encoding gets longer than this.
+pub const PACKED_MAX_BYTES: usize = 4 * 1024;
 
 /// A command with as many words as its row asks for, which is at least two.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,9 +50,14 @@ impl Call {
         self.spec.name
     }
 
-    /// The key of a collection.
+    /// The first argument, which for most commands is the key.
     pub fn key(&self) -> &Bytes {
         &self.words[1]
+    }
+
+    /// The first version of the cluster that has the command.
+    pub fn needs_version(&self) -> u32 {
+        if self.spec.is_recent() { APPLICATIONS_VERSION } else { TYPES_VERSION }
     }
 
     /// The keys and the other arguments of a script.
@@ -67,11 +81,26 @@ impl Call {
         let framed = args.iter().map(|word| word.len() + word.len().max(1).ilog10() as usize + 3);
         (before + numbers + framed.sum::<usize>()).min(limits::VALUE_MAX_BYTES)
     }
+
+    /// An upper bound for what the item of a key stores after this command, in a cluster that has trees.
+    pub fn packed_length_after(&self, before: usize) -> usize {
+        if self.spec.keys != Keys::First || self.name() == "sort" {
+            return before.max(PACKED_MAX_BYTES);
+        }
+        // A large collection of release 0.3.0 stays packed if there is no room for a tree.
+        let after = self.length_after(before);
+        if before > PACKED_MAX_BYTES { after } else { after.min(PACKED_MAX_BYTES) }
+    }
 }
 
 pub(super) fn collection(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
-    parse::key(&args[0])?;
+    if spec.keys == Keys::First {
+        parse::key(&args[0])?;
+    }
     let call = Call::new(spec, args)?;
+    if spec.is_recent() && call.keys().any(|(key, _)| key.len() > limits::KEY_MAX_BYTES) {
+        return Err(CommandError::KeyTooLong);
+    }
     Ok(if spec.is_write() { Write::Collection(call).into() } else { Read::Collection(call).into() })
 }
 
@@ -118,19 +147,20 @@ pub(super) fn decode(reader: &mut Reader<'_>, source: &Bytes) -> Result<Write, D
 }
 
 impl Command {
-    /// Whether a transaction with this command needs [`TYPES_VERSION`](crate::TYPES_VERSION).
-    pub fn needs_types(&self) -> bool {
+    /// The version that the cluster must have agreed on before a transaction may have this command. Every
+    /// member parses it, and executes it as its version does.
+    pub fn needs_version(&self) -> u32 {
         match self {
-            Command::Write(write) => write.needs_version() >= crate::TYPES_VERSION,
-            Command::Read(read) => {
-                matches!(
-                    read,
-                    Read::Collection(_)
-                        | Read::HasScripts(_)
-                        | Read::Object(ObjectField::Memory, _)
-                )
+            Command::Write(
+                Write::FlushAll | Write::TransferTo { database: 0, mode: Copy | CopyReplace, .. },
+            ) => 0,
+            Command::Write(write) => write.needs_version(),
+            Command::Read(Read::Collection(call)) => call.needs_version(),
+            Command::Read(Read::HasScripts(_) | Read::Object(ObjectField::Memory, _)) => {
+                TYPES_VERSION
             }
-            Command::Local(_) | Command::Service(_) => false,
+            Command::Local(Local::Select(1..)) => APPLICATIONS_VERSION,
+            Command::Read(_) | Command::Local(_) | Command::Service(_) => 0,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     Decimal, ExpireCondition, Expiry, Notifications, Set, SetAnswer, SetCondition, Transaction,
     Transfer, Write,
 };
-use crate::TYPES_VERSION;
+use crate::{APPLICATIONS_VERSION, TYPES_VERSION};
 
 const SET: u8 = 1;
 const GET_DEL: u8 = 2;
@@ -43,32 +43,61 @@ const GRANT_BYTES: usize = 9;
 const CALL: u8 = 21;
 const LOAD_SCRIPT: u8 = 22;
 const FLUSH_SCRIPTS: u8 = 23;
+/// Since [`APPLICATIONS_VERSION`]: this and a number precede a write to another database than 0.
+const SELECTED: u8 = 24;
+const SELECTION_BYTES: usize = 2;
+const FLUSH_ALL: u8 = 25;
+const TRANSFER_TO: u8 = 26;
+const WAITERS: u8 = 27;
+
+/// For whom and where a write is executed.
+#[derive(Clone, Copy, Debug)]
+pub struct Context {
+    /// What has allowed the write.
+    pub grant: Grant,
+    /// The database that its client has selected.
+    pub database: u8,
+}
 
 impl Write {
     /// Whether an encoded write can only reduce memory usage: it deletes keys, or sets a deadline for that.
     pub fn frees_memory(encoded: &[u8]) -> bool {
         matches!(
-            Write::split_grant(encoded).1,
-            [GET_DEL | DEL | EXPIRE | FLUSH | DEL_IF | EXPIRE_AT, ..]
+            Write::split(encoded).1,
+            [GET_DEL | DEL | EXPIRE | FLUSH | FLUSH_ALL | DEL_IF | EXPIRE_AT, ..]
         )
     }
 
-    /// The grant of an encoded write, and the write without it.
+    /// The context of an encoded write, and the write without it.
     #[inline]
-    pub fn split_grant(encoded: &[u8]) -> (Grant, &[u8]) {
-        match encoded.split_first_chunk::<GRANT_BYTES>() {
+    pub fn split(encoded: &[u8]) -> (Context, &[u8]) {
+        let (grant, rest) = match encoded.split_first_chunk::<GRANT_BYTES>() {
             Some(([GRANTED, grant @ ..], write)) => {
                 (Grant::from_bytes(grant).unwrap_or_default(), write)
             }
             _ => (Grant::default(), encoded),
+        };
+        match *rest {
+            [SELECTED, database @ 1..acl::DATABASES, ref write @ ..] => {
+                (Context { grant, database }, write)
+            }
+            _ => (Context { grant, database: 0 }, rest),
         }
     }
 
-    /// Encodes a write for the log, after the grant if it needs one.
+    /// Encodes a write to database 0 for the log, after the grant if it needs one.
     pub fn draft(&self, grant: Option<Grant>) -> sessions::Draft {
-        sessions::Draft::new(GRANT_BYTES + self.encoded_length(), |bytes| {
+        self.draft_in(0, grant)
+    }
+
+    /// Encodes a write to any database for the log, after the grant if it needs one.
+    pub fn draft_in(&self, database: u8, grant: Option<Grant>) -> sessions::Draft {
+        sessions::Draft::new(GRANT_BYTES + SELECTION_BYTES + self.encoded_length(), |bytes| {
             if let Some(grant) = grant {
                 grant.write(Writer::new(bytes).u8(GRANTED));
+            }
+            if database > 0 {
+                bytes.extend([SELECTED, database]);
             }
             self.encode(bytes);
         })
@@ -78,8 +107,10 @@ impl Write {
     /// [`sessions::Settings`]). Members of an earlier version cannot decode it.
     pub fn needs_version(&self) -> u32 {
         let is_old = match self {
-            Write::Collection(_) | Write::Eval(_) | Write::LoadScript(_) | Write::FlushScripts => {
-                return TYPES_VERSION;
+            Write::Collection(call) => return call.needs_version(),
+            Write::Eval(_) | Write::LoadScript(_) | Write::FlushScripts => return TYPES_VERSION,
+            Write::FlushAll | Write::TransferTo { .. } | Write::Waiters { .. } => {
+                return APPLICATIONS_VERSION;
             }
             Write::Set(set) => {
                 matches!(
@@ -127,13 +158,16 @@ impl Write {
             Write::Expire { key, .. } | Write::ExpireAt { key, .. } | Write::GetEx { key, .. } => {
                 10 + longest(key)
             }
-            Write::Flush | Write::FlushScripts => 1,
+            Write::Flush | Write::FlushAll | Write::FlushScripts => 1,
+            Write::Waiters { sequences, .. } => 4 + 8 * sequences.len(),
             Write::LoadScript(source) => 1 + longest(source),
             Write::Collection(call) | Write::Eval(call) => 1 + Transaction::length_of(&call.words),
             Write::Notify(_) => 3,
             Write::Transaction(transaction) => 1 + transaction.encoded_length(),
             Write::DelIf { key, condition } => 1 + longest(key) + condition_length(condition),
-            Write::Transfer { from, to, .. } => 2 + longest(from) + longest(to),
+            Write::Transfer { from, to, .. } | Write::TransferTo { from, to, .. } => {
+                3 + longest(from) + longest(to)
+            }
             Write::SetRange { key, bytes, .. } => 5 + longest(key) + longest(bytes),
             Write::SetBit { key, .. } => 6 + longest(key),
             Write::AddDecimal { key, .. } => 17 + longest(key),
@@ -208,13 +242,16 @@ impl Write {
                 writer.u8(expire_code(*condition));
             }
             Write::Transfer { from, to, mode } => {
-                writer.u8(TRANSFER).length_prefixed(from).length_prefixed(to);
-                writer.u8(match mode {
-                    Transfer::Rename => 0,
-                    Transfer::RenameNx => 1,
-                    Transfer::Copy => 2,
-                    Transfer::CopyReplace => 3,
-                });
+                writer.u8(TRANSFER).length_prefixed(from).length_prefixed(to).u8(*mode as u8);
+            }
+            Write::TransferTo { from, to, mode, database } => {
+                writer.u8(TRANSFER_TO).length_prefixed(from).length_prefixed(to);
+                writer.u8(*mode as u8).u8(*database);
+            }
+            Write::FlushAll => _ = writer.u8(FLUSH_ALL),
+            Write::Waiters { are_waiting, sequences } => {
+                encode_count(sequences.len(), writer.u8(WAITERS).bool(*are_waiting));
+                sequences.iter().for_each(|sequence| _ = writer.u64(*sequence));
             }
             Write::SetRange { key, offset, bytes } => {
                 writer.u8(SET_RANGE).length_prefixed(key).u32(*offset).length_prefixed(bytes);
@@ -233,7 +270,7 @@ impl Write {
     /// # Errors
     /// If the bytes are not exactly one write, or if the write exceeds a limit.
     pub fn decode(bytes: &Bytes) -> Result<Write, DecodeError> {
-        let mut reader = Reader::new(Write::split_grant(bytes).1);
+        let mut reader = Reader::new(Write::split(bytes).1);
         let write = match reader.u8()? {
             SET => Write::Set(Set {
                 key: key(&mut reader, bytes)?,
@@ -262,6 +299,11 @@ impl Write {
             },
             PERSIST => Write::Persist(key(&mut reader, bytes)?),
             FLUSH => Write::Flush,
+            FLUSH_ALL => Write::FlushAll,
+            WAITERS => Write::Waiters {
+                are_waiting: reader.bool()?,
+                sequences: several(&mut reader, bytes, |reader, _| reader.u64())?,
+            },
             LOAD_SCRIPT => Write::LoadScript(value(&mut reader, bytes)?),
             FLUSH_SCRIPTS => Write::FlushScripts,
             CALL => super::call::decode(&mut reader, bytes)?,
@@ -288,7 +330,7 @@ fn decode_new(tag: u8, reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Write, 
             unix_ms: reader.u64()?.cast_signed(),
             condition: expire_condition(reader.u8()?)?,
         },
-        TRANSFER => {
+        TRANSFER | TRANSFER_TO => {
             let to = self::key(reader, bytes)?;
             let mode = match reader.u8()? {
                 0 => Transfer::Rename,
@@ -297,7 +339,11 @@ fn decode_new(tag: u8, reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Write, 
                 3 => Transfer::CopyReplace,
                 4.. => return Err(DecodeError),
             };
-            Write::Transfer { from: key, to, mode }
+            match (tag == TRANSFER_TO).then(|| reader.u8()).transpose()? {
+                None => Write::Transfer { from: key, to, mode },
+                Some(acl::DATABASES..) => return Err(DecodeError),
+                Some(database) => Write::TransferTo { from: key, to, mode, database },
+            }
         }
         SET_RANGE => {
             let offset = reader.u32()?;

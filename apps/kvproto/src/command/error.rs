@@ -87,6 +87,8 @@ pub enum CommandError {
     EventClass,
     /// The key has another type than the command is for.
     WrongType,
+    /// This command needs a key to read.
+    NoInput(&'static str),
     /// Another invalid argument, with the whole message.
     Other(&'static str),
     /// A key is longer than [`limits::KEY_MAX_BYTES`].
@@ -131,6 +133,9 @@ impl CommandError {
             }
             CommandError::ExpireTime(command) => {
                 echo("ERR invalid expire time in '", command.as_bytes(), "' command")
+            }
+            CommandError::NoInput(command) => {
+                echo("ERR at least 1 input key is needed for '", command.as_bytes(), "' command")
             }
             CommandError::Other(text) => Reply::error(text),
             CommandError::WrongType => WRONG_TYPE,
@@ -216,14 +221,9 @@ impl From<DecimalError> for CommandError {
 
 /// Commands of Redis 7.0 for data types and functions that the store lacks.
 const OTHER_TYPES: &str = "\
-    blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin fcall fcall_ro function geoadd \
-    geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
-    geosearchstore hrandfield linsert llen lmove lmpop lpop lpos lpushx lrange lrem lset pfadd \
-    pfcount pfmerge rpop rpoplpush rpush rpushx sadd scard sdiff sdiffstore sinter sintercard \
-    sinterstore sismember smembers smismember smove spop srandmember srem sscan sunion sunionstore \
-    xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange \
-    xsetid xtrim zdiff zdiffstore zinter zintercard zinterstore zlexcount zmpop zrandmember \
-    zrangestore zremrangebylex zunion zunionstore";
+    fcall fcall_ro function geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+    georadiusbymember_ro geosearch geosearchstore pfadd pfcount pfmerge xack xadd xautoclaim xclaim \
+    xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim";
 
 fn too_long(what: &str, length_max: usize) -> Reply {
     Reply::Error(Bytes::from(format!("ERR a {what} may have at most {length_max} bytes")))

@@ -290,14 +290,6 @@ fn exact(args: &[Bytes], count: usize, command: &'static str) -> Result<(), Comm
     if args.len() == count { Ok(()) } else { Err(CommandError::Arity(command)) }
 }
 
-/// `SELECT index`.
-pub(super) fn select(word: &Bytes) -> Result<Local, CommandError> {
-    match integer(word)? {
-        0 => Ok(Local::Select),
-        _ => Err(CommandError::DbIndex),
-    }
-}
-
 /// `WAIT replicas timeout`.
 pub(super) fn wait(args: &[Bytes]) -> Result<Local, CommandError> {
     integer(&args[0])?;

@@ -7,8 +7,10 @@
 mod call;
 mod codec;
 mod cost;
+mod databases;
 mod decimal;
 mod error;
+mod keys;
 mod local;
 mod name;
 mod needs;
@@ -17,11 +19,13 @@ mod object;
 mod options;
 mod parse;
 mod range;
+mod spec;
 mod strings;
 mod table;
 mod transaction;
 mod value_type;
 pub mod versions;
+mod write;
 
 use alloc::vec::Vec;
 
@@ -30,7 +34,8 @@ use bytes::Bytes;
 
 use crate::resp::Protocol;
 
-pub use call::{Call, SCRIPT_MAX_BYTES};
+pub use call::{Call, PACKED_ELEMENTS_MAX, PACKED_MAX_BYTES, SCRIPT_MAX_BYTES};
+pub use codec::Context;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
 pub use error::{NOT_INTEGER, STRING_TOO_LONG, WRONG_TYPE};
@@ -40,9 +45,11 @@ pub use object::ObjectField;
 pub use options::scan as scan_options;
 pub use parse::{fits, integer, lower};
 pub use range::{BitRange, Range};
-pub use table::{Keys, OtherCommands, Spec, TABLE, find, permission_of};
+pub use spec::{Keys, Spec};
+pub use table::{OtherCommands, TABLE, find, permission_of};
 pub use transaction::Transaction;
 pub use value_type::ValueType;
+pub use write::{ExpireCondition, Expiry, Set, SetAnswer, SetCondition, Transfer, Write};
 
 /// A parsed command whose arguments are valid and within their limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,207 +71,6 @@ pub struct ServiceCommand {
     pub spec: &'static Spec,
     /// The words after the name.
     pub arguments: Vec<Bytes>,
-}
-
-/// A command that changes data.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Write {
-    /// `SET`, `SETEX`, `PSETEX`, `SETNX` and `GETSET`.
-    Set(Set),
-    /// `GETDEL`.
-    GetDel(Bytes),
-    /// `DEL` or `UNLINK` of at least one key.
-    Del(Vec<Bytes>),
-    /// `INCR`, `INCRBY`, `DECR` and `DECRBY`.
-    Add {
-        /// The key of the number.
-        key: Bytes,
-        /// The number to add.
-        delta: i64,
-    },
-    /// `APPEND`.
-    Append {
-        /// The key.
-        key: Bytes,
-        /// The bytes to append.
-        tail: Bytes,
-    },
-    /// `MSET` of at least one pair.
-    MSet(Vec<(Bytes, Bytes)>),
-    /// `EXPIRE` and `PEXPIRE`.
-    Expire {
-        /// The key.
-        key: Bytes,
-        /// The time to live in milliseconds. If it is not positive, the key is deleted immediately.
-        ttl_ms: i64,
-        /// The condition for executing the command.
-        condition: ExpireCondition,
-    },
-    /// `PERSIST`.
-    Persist(Bytes),
-    /// `FLUSHALL` and `FLUSHDB`.
-    Flush,
-    /// `EXEC`.
-    Transaction(Transaction),
-    /// `CONFIG SET notify-keyspace-events`.
-    Notify(Notifications),
-    /// `MSETNX` of at least one pair.
-    MSetNx(Vec<(Bytes, Bytes)>),
-    /// `DELEX` with a condition, and `DELIFEQ`.
-    DelIf {
-        /// The key.
-        key: Bytes,
-        /// The condition for deleting the key, if it exists.
-        condition: SetCondition,
-    },
-    /// `GETEX` with an option. Without one, it is a [`Read::Get`].
-    GetEx {
-        /// The key.
-        key: Bytes,
-        /// The new deadline. `PERSIST` is [`Expiry::Never`].
-        expiry: Expiry,
-    },
-    /// `EXPIREAT` and `PEXPIREAT`.
-    ExpireAt {
-        /// The key.
-        key: Bytes,
-        /// The deadline in milliseconds since 1970. If it has passed, the key is deleted immediately.
-        unix_ms: i64,
-        /// The condition for executing the command.
-        condition: ExpireCondition,
-    },
-    /// `RENAME`, `RENAMENX` and `COPY`.
-    Transfer {
-        /// The key with the value.
-        from: Bytes,
-        /// The key that gets the value, with its deadline.
-        to: Bytes,
-        /// Which of the commands it is.
-        mode: Transfer,
-    },
-    /// `SETRANGE`.
-    SetRange {
-        /// The key.
-        key: Bytes,
-        /// The position of the first byte to replace. A shorter value is filled up with zeros.
-        offset: u32,
-        /// The new bytes.
-        bytes: Bytes,
-    },
-    /// `SETBIT`.
-    SetBit {
-        /// The key.
-        key: Bytes,
-        /// The position of the bit. Bit 0 is the highest bit of the first byte.
-        offset: u32,
-        /// The new bit.
-        bit: bool,
-    },
-    /// `INCRBYFLOAT`.
-    AddDecimal {
-        /// The key of the number.
-        key: Bytes,
-        /// The number to add.
-        delta: Decimal,
-    },
-    /// A command that changes a hash, a sorted set or a list.
-    Collection(Call),
-    /// `EVAL` in all its forms.
-    Eval(Call),
-    /// `SCRIPT LOAD`.
-    LoadScript(Bytes),
-    /// `SCRIPT FLUSH`.
-    FlushScripts,
-}
-
-/// A command that gives a key the value and the deadline of another one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transfer {
-    /// `RENAME`.
-    Rename,
-    /// `RENAMENX`.
-    RenameNx,
-    /// `COPY`.
-    Copy,
-    /// `COPY … REPLACE`.
-    CopyReplace,
-}
-
-/// The arguments of `SET`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Set {
-    /// The key.
-    pub key: Bytes,
-    /// The new value.
-    pub value: Bytes,
-    /// The condition for setting the value.
-    pub condition: SetCondition,
-    /// When the new value expires.
-    pub expiry: Expiry,
-    /// The content of the reply.
-    pub answer: SetAnswer,
-}
-
-/// The condition of `SET` and `DELEX`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SetCondition {
-    /// No condition.
-    Always,
-    /// The key must not exist (`NX`).
-    Absent,
-    /// The key must exist (`XX`).
-    Present,
-    /// The key must exist and have this value (`IFEQ`).
-    Equal(Bytes),
-    /// The key must not have this value (`IFNE`).
-    Different(Bytes),
-    /// The key must have this [version](versions).
-    Version(LogIndex),
-}
-
-/// When a value that is set expires.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Expiry {
-    /// Never.
-    Never,
-    /// At the deadline of the previous value (`KEEPTTL`).
-    Keep,
-    /// After this many milliseconds, at least one (`EX`, `PX`).
-    After(u64),
-    /// This many milliseconds after the beginning of 1970, at least one (`EXAT`, `PXAT`).
-    At(u64),
-}
-
-/// The content of the reply to `SET`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SetAnswer {
-    /// `OK`, or nil if the condition does not hold.
-    Done,
-    /// The previous value (`GET`).
-    Previous,
-    /// 1, or 0 if the condition does not hold (`SETNX`).
-    Count,
-    /// The new [version](versions), or nil if the condition does not hold.
-    Version,
-}
-
-/// The condition of `EXPIRE`, for a key that exists.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ExpireCondition {
-    /// No condition.
-    Always,
-    /// The key must not have a deadline (`NX`).
-    NoDeadline,
-    /// The key must have a deadline (`XX`).
-    Deadline,
-    /// The new deadline must be later (`GT`). A key without a deadline counts as having the latest one.
-    Later,
-    /// The new deadline must be earlier (`LT`).
-    Earlier,
-    /// `XX` and `GT` together.
-    DeadlineLater,
-    /// `XX` and `LT` together.
-    DeadlineEarlier,
 }
 
 /// A command that reads data.
@@ -313,7 +119,7 @@ pub enum Read {
     BitPos(BitPos),
     /// `LCS`.
     Lcs(Lcs),
-    /// A command that reads a hash, a sorted set or a list.
+    /// A command that reads collections.
     Collection(Call),
     /// Like `GET`, but it also returns the encoding of a collection.
     Value(Bytes),
@@ -413,8 +219,8 @@ pub enum Local {
     Ping(Option<Bytes>),
     /// `ECHO`.
     Echo(Bytes),
-    /// `SELECT 0`. The parser rejects other databases.
-    Select,
+    /// `SELECT`.
+    Select(u8),
     /// `HELLO`: the protocol and the client name, if it sets them.
     Hello {
         /// The protocol of this reply and all later ones.

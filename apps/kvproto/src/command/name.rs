@@ -81,6 +81,8 @@ pub enum Name {
     Memory,
     /// `MGET`.
     MGet,
+    /// `MOVE`.
+    Move,
     /// `MSET`.
     MSet,
     /// `MSETNX`.
@@ -161,8 +163,10 @@ pub enum Name {
     Wait,
     /// `WATCH`.
     Watch,
-    /// A command for a hash, a sorted set or a list.
+    /// A command for collections that release 0.3.0 has.
     Collection,
+    /// Any other command for collections.
+    LaterCollection,
     /// A command of another service.
     Service,
 }

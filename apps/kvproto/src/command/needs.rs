@@ -19,16 +19,18 @@ pub(super) const fn of_row(name: &'static str, flags: &[&str], group: &str) -> P
         None if has(&["transactions"], group) => Categories::of(&["transaction"]),
         None if has(&["command", "select", "wait"], name) => Categories::of(&["connection"]),
         None if has(&["config", "info", "time"], name) => Categories::ALL,
+        None if has(&["sort", "sort_ro"], name) => Categories::of(&["set", "sortedset", "list"]),
         None if has(&["memory"], name) => Categories::of(&["read"]),
         None => Categories::of(&["keyspace"]),
     };
     let is_change = has(flags, "write");
-    let is_dangerous = has(&["flushall", "flushdb", "info", "keys"], name);
+    let is_dangerous = has(&["flushall", "flushdb", "info", "keys", "sort", "sort_ro"], name);
     let categories = Categories::of(&[
         if has(flags, "fast") { "fast" } else { "slow" },
         if has(flags, "readonly") && !has(&["scripting"], group) { "read" } else { "all" },
         if is_change { "write" } else { "all" },
         if is_dangerous { "dangerous" } else { "all" },
+        if has(flags, "blocking") { "blocking" } else { "all" },
     ]);
     Permission { name, categories: categories.and(kind), is_change }
 }
@@ -68,6 +70,23 @@ impl Command {
         Permission { name, categories, ..spec.permission }
     }
 
+    /// Like [`Command::check`], and checks the selected database too.
+    ///
+    /// # Errors
+    /// As for [`Command::check`].
+    #[inline]
+    pub fn check_in(
+        &self,
+        database: u8,
+        rights: &Rights,
+        is_in_transaction: bool,
+    ) -> Result<(), Denied> {
+        if !rights.may_use_database(database) && self.uses_database() {
+            return Err(Denied::Key);
+        }
+        self.check(rights, is_in_transaction)
+    }
+
     /// Checks the keys and channels of the command. What `KEYS` and `SCAN` find is filtered instead, but not
     /// in a transaction, which all nodes execute.
     ///
@@ -78,6 +97,9 @@ impl Command {
         let (is_allowed, denied) = match self {
             Command::Write(write) => (write.is_within(rights), Denied::Key),
             Command::Read(read) => (read.is_within(rights, is_in_transaction), Denied::Key),
+            Command::Local(Local::Select(number)) => {
+                (rights.may_use_database(*number), Denied::Key)
+            }
             Command::Local(local) => {
                 let is_subscription = matches!(local, Local::Subscribe(_));
                 let is_allowed =
@@ -117,26 +139,26 @@ impl Write {
                 rights.allow_key(from, Access::Read) && writes(to)
             }
             Write::Transfer { from, to, .. } => changes(from) && writes(to),
-            Write::Collection(call) if reveals_content(call) => changes(call.key()),
-            Write::Collection(call) => writes(call.key()),
-            Write::Flush => rights.allow_all_keys(Access::Write),
+            Write::TransferTo { from, to, mode, database } => {
+                let transfer = Write::Transfer { from: from.clone(), to: to.clone(), mode: *mode };
+                rights.may_use_database(*database) && transfer.is_within(rights)
+            }
+            Write::Collection(call) => call.is_within(rights),
+            Write::Flush | Write::FlushAll => rights.allow_all_keys(Access::Write),
             Write::Notify(_) | Write::LoadScript(_) | Write::FlushScripts => true,
             // Every node checks each command that it calls.
             Write::Eval(_) => true,
             // Its commands are checked one by one.
             Write::Transaction(_) => false,
+            // Only nodes write it.
+            Write::Waiters { .. } => false,
         }
     }
 }
 
-/// Whether the reply to a write has values or scores.
-fn reveals_content(call: &Call) -> bool {
-    match call.name() {
-        "zadd" => {
-            let is_option = |word: &&Bytes| word.iter().all(u8::is_ascii_alphabetic);
-            call.words[2..].iter().take_while(is_option).any(|it| it.eq_ignore_ascii_case(b"incr"))
-        }
-        name => has(&["hincrby", "hincrbyfloat", "zincrby", "zpopmax", "zpopmin"], name),
+impl Call {
+    fn is_within(&self, rights: &Rights) -> bool {
+        self.keys().all(|(key, access)| rights.allow_key(key, access))
     }
 }
 
@@ -157,7 +179,7 @@ impl Read {
             | Read::GetBit(key, _)
             | Read::BitCount(key, _)
             | Read::Changed(key, _) => reads(key),
-            Read::Collection(call) => reads(call.key()),
+            Read::Collection(call) => call.is_within(rights),
             Read::BitPos(sought) => reads(&sought.key),
             Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys) => keys.iter().all(reads),
             Read::Lcs(lcs) => lcs.keys.iter().all(reads),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::parse::{integer, key, value};
 use super::{
     Command, CommandError, ExpireCondition, Expiry, Read, Scan, Set, SetAnswer, SetCondition,
-    Transfer, Write, local,
+    Transfer, Write, databases,
 };
 use crate::resp::parse_u64;
 
@@ -170,11 +170,12 @@ pub(super) fn delete_if_equal(name: &Bytes, text: &Bytes) -> Result<Write, Comma
     Ok(Write::DelIf { key: key(name)?, condition: SetCondition::Equal(value(text)?) })
 }
 
-/// `COPY key key [DB 0] [REPLACE]`, options in any order.
+/// `COPY key key [DB database] [REPLACE]`, options in any order.
 pub(super) fn copy(args: &[Bytes]) -> Result<Write, CommandError> {
     let from = key(&args[0])?;
     let to = key(&args[1])?;
     let mut mode = Transfer::Copy;
+    let mut database = None;
     let mut rest = &args[2..];
     while let [option, behind @ ..] = rest {
         rest = match behind {
@@ -183,13 +184,17 @@ pub(super) fn copy(args: &[Bytes]) -> Result<Write, CommandError> {
                 behind
             }
             [index, behind @ ..] if option.eq_ignore_ascii_case(b"db") => {
-                local::select(index)?;
+                database = Some(databases::number(index)?);
                 behind
             }
             _ => return Err(CommandError::Syntax),
         };
     }
-    if from == to { Err(CommandError::SameObject) } else { Ok(Write::Transfer { from, to, mode }) }
+    match database {
+        Some(database) => Ok(Write::TransferTo { from, to, mode, database }),
+        None if from == to => Err(CommandError::SameObject),
+        None => Ok(Write::Transfer { from, to, mode }),
+    }
 }
 
 /// `EXPIRE key amount [NX | XX] [GT | LT]`.
@@ -270,11 +275,11 @@ pub fn scan(args: &[Bytes]) -> Result<Scan, CommandError> {
 }
 
 /// `FLUSHALL [ASYNC | SYNC]`. Both modes are the same here: one log entry.
-pub(super) fn flush(args: &[Bytes]) -> Result<Write, CommandError> {
+pub(super) fn flush(args: &[Bytes]) -> Result<(), CommandError> {
     match args {
-        [] => Ok(Write::Flush),
+        [] => Ok(()),
         [mode] if mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync") => {
-            Ok(Write::Flush)
+            Ok(())
         }
         _ => Err(CommandError::Syntax),
     }

@@ -6,11 +6,12 @@ use base::limits;
 use bytes::Bytes;
 
 use super::name::Name;
-use super::table::{self, OtherCommands, Spec};
+use super::spec::Spec;
+use super::table::{self, OtherCommands};
 use super::{
     Command, CommandError, Local, Message, Read, ServiceCommand, Subscription, Transfer, Write,
 };
-use super::{call, local, object, options, strings};
+use super::{call, databases, local, object, options, strings};
 
 use crate::resp::parse_i64;
 
@@ -64,7 +65,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::BitCount => strings::bit_count(args)?.into(),
         Name::BitPos => strings::bit_pos(args)?.into(),
         Name::Client => local::client(&args[0], &args[1..])?.into(),
-        Name::Collection => call::collection(spec, args)?,
+        Name::Collection | Name::LaterCollection => call::collection(spec, args)?,
         Name::Command => local::command(args)?.into(),
         Name::Config => local::config(&args[0], &args[1..])?,
         Name::Copy => options::copy(args)?.into(),
@@ -85,7 +86,8 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Expire => options::expire(args, "expire", 1000)?.into(),
         Name::ExpireAt => options::expire_at(args, "expireat", 1000)?.into(),
         Name::ExpireTime => Read::ExpireTime(key(&args[0])?).into(),
-        Name::FlushAll | Name::FlushDb => options::flush(args)?.into(),
+        Name::FlushAll => options::flush(args).map(|()| Write::FlushAll)?.into(),
+        Name::FlushDb => options::flush(args).map(|()| Write::Flush)?.into(),
         Name::Get => Read::Get(key(&args[0])?).into(),
         Name::GetBit => Read::GetBit(key(&args[0])?, strings::bit_offset(&args[1])?).into(),
         Name::GetDel => Write::GetDel(key(&args[0])?).into(),
@@ -103,6 +105,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Lcs => strings::lcs(args)?.into(),
         Name::Memory => object::memory(&args[0], &args[1..])?,
         Name::MGet => Read::MGet(keys(args)?).into(),
+        Name::Move => databases::move_key(&args[0], &args[1])?.into(),
         Name::Multi => Local::Multi.into(),
         Name::MSet => Write::MSet(pairs(args, "mset")?).into(),
         Name::MSetNx => Write::MSetNx(pairs(args, "msetnx")?).into(),
@@ -127,7 +130,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::Reset => Local::Reset.into(),
         Name::Scan => Read::Scan(options::scan(args)?).into(),
         Name::Script => call::script(spec, args)?,
-        Name::Select => local::select(&args[0])?.into(),
+        Name::Select => Local::Select(databases::number(&args[0])?).into(),
         Name::Set => options::set(args)?.into(),
         Name::SetBit => strings::set_bit(args)?.into(),
         Name::SetEx => options::set_ex(args, "setex", 1000)?.into(),

@@ -3,77 +3,7 @@
 use acl::Permission;
 
 use super::name::Name;
-
-/// Which arguments of a command are keys.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Keys {
-    /// None.
-    None,
-    /// The first argument.
-    First,
-    /// The first two arguments.
-    FirstTwo,
-    /// Every argument.
-    All,
-    /// Every second argument, starting with the first.
-    Pairs,
-}
-
-/// A row of the command table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Spec {
-    /// Identifies the command.
-    pub(super) id: Name,
-    /// The name, in lower case.
-    pub name: &'static str,
-    /// The number of words, including the name. If negative, its absolute value is the minimum.
-    pub arity: i64,
-    /// The flags, as named by Redis.
-    pub flags: &'static [&'static str],
-    /// Which arguments are keys.
-    pub keys: Keys,
-    /// The command's group in the manual.
-    pub group: &'static str,
-    /// The version of Redis that introduced the command.
-    pub since: &'static str,
-    /// A short description.
-    pub summary: &'static str,
-    /// What a user needs for it, beside rights to its keys.
-    pub permission: Permission,
-}
-
-impl Spec {
-    /// A command of another service of the node. The fields of [`Spec`] describe the parameters.
-    pub const fn of_service(
-        name: &'static str,
-        arity: i64,
-        permission: Permission,
-        group: &'static str,
-        summary: &'static str,
-    ) -> Spec {
-        let flags = if permission.is_change { WRITE_SLOW } else { READ_SLOW };
-        let id = Name::Service;
-        let keys = Keys::None;
-        let since = "7.0.0";
-        Spec { id, name, arity, flags, keys, group, since, summary, permission }
-    }
-
-    /// Whether a client may send it before it has authenticated.
-    pub fn is_for_anybody(&self) -> bool {
-        matches!(self.id, Name::Auth | Name::Hello | Name::Quit | Name::Reset)
-    }
-
-    /// Whether the command changes data.
-    pub fn is_write(&self) -> bool {
-        self.flags.contains(&"write")
-    }
-
-    /// Whether the command accepts this number of words, including the name.
-    pub fn accepts(&self, words: usize) -> bool {
-        let words = i64::try_from(words).unwrap_or(i64::MAX);
-        if self.arity < 0 { words >= -self.arity } else { words == self.arity }
-    }
-}
+use super::spec::{Keys, READ_SLOW, Spec, WRITE_SLOW};
 
 const fn row(
     id: Name,
@@ -88,11 +18,16 @@ const fn row(
 }
 
 const READ: &[&str] = &["readonly", "fast"];
-const READ_SLOW: &[&str] = &["readonly"];
 const WRITE: &[&str] = &["write", "fast"];
-const WRITE_SLOW: &[&str] = &["write"];
 const GROW: &[&str] = &["write", "denyoom", "fast"];
 const GROW_SLOW: &[&str] = &["write", "denyoom"];
+const READ_MOVABLE: &[&str] = &["readonly", "movablekeys"];
+const WRITE_MOVABLE: &[&str] = &["write", "movablekeys"];
+const GROW_MOVABLE: &[&str] = &["write", "denyoom", "movablekeys"];
+const BLOCK: &[&str] = &["write", "noscript", "blocking"];
+const BLOCK_FAST: &[&str] = &["write", "noscript", "blocking", "fast"];
+const BLOCK_GROW: &[&str] = &["write", "denyoom", "noscript", "blocking"];
+const BLOCK_MOVABLE: &[&str] = &["write", "blocking", "movablekeys"];
 const LOCAL: &[&str] = &["loading", "stale", "fast"];
 const SERVER: &[&str] = &["loading", "stale"];
 const CONNECTION: &[&str] = &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"];
@@ -116,6 +51,22 @@ pub static TABLE: &[Spec] = &[
         ("bitmap", "2.6.0", "Count the bits that are set")),
     row(Name::BitPos, "bitpos", -3, READ_SLOW, Keys::First,
         ("bitmap", "2.8.7", "Find the first bit that is set or clear")),
+    row(Name::LaterCollection, "blmove", 6, BLOCK_GROW, Keys::FirstTwo,
+        ("list", "6.2.0", "Move an element, or wait for one")),
+    row(Name::LaterCollection, "blmpop", -5, BLOCK_MOVABLE, Keys::CountedSecond,
+        ("list", "7.0.0", "Take elements, or wait for them")),
+    row(Name::LaterCollection, "blpop", -3, BLOCK, Keys::AllButLast,
+        ("list", "2.0.0", "Take the first element, or wait for one")),
+    row(Name::LaterCollection, "brpop", -3, BLOCK, Keys::AllButLast,
+        ("list", "2.0.0", "Take the last element, or wait for one")),
+    row(Name::LaterCollection, "brpoplpush", 4, BLOCK_GROW, Keys::FirstTwo,
+        ("list", "2.2.0", "Move the last element, or wait for one")),
+    row(Name::LaterCollection, "bzmpop", -5, BLOCK_MOVABLE, Keys::CountedSecond,
+        ("sorted-set", "7.0.0", "Take members, or wait for them")),
+    row(Name::LaterCollection, "bzpopmax", -3, BLOCK_FAST, Keys::AllButLast,
+        ("sorted-set", "5.0.0", "Take the last member, or wait for one")),
+    row(Name::LaterCollection, "bzpopmin", -3, BLOCK_FAST, Keys::AllButLast,
+        ("sorted-set", "5.0.0", "Take the first member, or wait for one")),
     row(Name::Client, "client", -2, CONTAINER, Keys::None,
         ("connection", "2.4.0", "Look at and name connections")),
     row(Name::Command, "command", -1, SERVER, Keys::None,
@@ -196,6 +147,8 @@ pub static TABLE: &[Spec] = &[
         ("hash", "2.0.0", "Get the values of fields")),
     row(Name::Collection, "hmset", -4, GROW, Keys::First,
         ("hash", "2.0.0", "Set fields")),
+    row(Name::LaterCollection, "hrandfield", -2, READ_SLOW, Keys::First,
+        ("hash", "6.2.0", "Get random fields")),
     row(Name::Collection, "hscan", -3, READ_SLOW, Keys::First,
         ("hash", "2.8.0", "Find fields")),
     row(Name::Collection, "hset", -4, GROW, Keys::First,
@@ -220,14 +173,36 @@ pub static TABLE: &[Spec] = &[
         ("string", "7.0.0", "Find the longest common subsequence")),
     row(Name::Collection, "lindex", 3, READ_SLOW, Keys::First,
         ("list", "1.0.0", "Get an element")),
+    row(Name::LaterCollection, "linsert", 5, GROW_SLOW, Keys::First,
+        ("list", "2.2.0", "Add an element beside another")),
+    row(Name::LaterCollection, "llen", 2, READ, Keys::First,
+        ("list", "1.0.0", "Count the elements")),
+    row(Name::LaterCollection, "lmove", 5, GROW_SLOW, Keys::FirstTwo,
+        ("list", "6.2.0", "Move an element")),
+    row(Name::LaterCollection, "lmpop", -4, WRITE_MOVABLE, Keys::Counted,
+        ("list", "7.0.0", "Take elements from one of several lists")),
+    row(Name::LaterCollection, "lpop", -2, WRITE, Keys::First,
+        ("list", "1.0.0", "Take the first elements")),
+    row(Name::LaterCollection, "lpos", -3, READ_SLOW, Keys::First,
+        ("list", "6.0.6", "Find an element")),
     row(Name::Collection, "lpush", -3, GROW, Keys::First,
         ("list", "1.0.0", "Prepend elements")),
+    row(Name::LaterCollection, "lpushx", -3, GROW, Keys::First,
+        ("list", "2.2.0", "Prepend elements if the list exists")),
+    row(Name::LaterCollection, "lrange", 4, READ_SLOW, Keys::First,
+        ("list", "1.0.0", "Get a range of elements")),
+    row(Name::LaterCollection, "lrem", 4, WRITE_SLOW, Keys::First,
+        ("list", "1.0.0", "Remove equal elements")),
+    row(Name::LaterCollection, "lset", 4, GROW_SLOW, Keys::First,
+        ("list", "1.0.0", "Replace an element")),
     row(Name::Collection, "ltrim", 4, WRITE_SLOW, Keys::First,
         ("list", "1.0.0", "Keep a range of elements")),
     row(Name::Memory, "memory", -2, CONTAINER, Keys::None,
         ("server", "4.0.0", "Get the memory of a key")),
     row(Name::MGet, "mget", -2, READ, Keys::All,
         ("string", "1.0.0", "Get the values of all the given keys")),
+    row(Name::Move, "move", 3, WRITE, Keys::First,
+        ("generic", "1.0.0", "Move a key to another database")),
     row(Name::MSet, "mset", -3, GROW_SLOW, Keys::Pairs,
         ("string", "1.0.1", "Set multiple keys to multiple values")),
     row(Name::MSetNx, "msetnx", -3, GROW_SLOW, Keys::Pairs,
@@ -270,10 +245,26 @@ pub static TABLE: &[Spec] = &[
         ("connection", "6.2.0", "Reset the connection")),
     row(Name::Service, "role", 1, &["noscript", "loading", "stale", "fast"], Keys::None,
         ("connection", "2.8.12", "Return the role of the server")),
+    row(Name::LaterCollection, "rpop", -2, WRITE, Keys::First,
+        ("list", "1.0.0", "Take the last elements")),
+    row(Name::LaterCollection, "rpoplpush", 3, GROW_SLOW, Keys::FirstTwo,
+        ("list", "1.2.0", "Move the last element")),
+    row(Name::LaterCollection, "rpush", -3, GROW, Keys::First,
+        ("list", "1.0.0", "Append elements")),
+    row(Name::LaterCollection, "rpushx", -3, GROW, Keys::First,
+        ("list", "2.2.0", "Append elements if the list exists")),
+    row(Name::LaterCollection, "sadd", -3, GROW, Keys::First,
+        ("set", "1.0.0", "Add members")),
     row(Name::Scan, "scan", -2, READ_SLOW, Keys::None,
         ("generic", "2.8.0", "Incrementally iterate the keys space")),
+    row(Name::LaterCollection, "scard", 2, READ, Keys::First,
+        ("set", "1.0.0", "Count the members")),
     row(Name::Script, "script", -2, CONTAINER, Keys::None,
         ("scripting", "2.6.0", "Manage the cache of scripts")),
+    row(Name::LaterCollection, "sdiff", -2, READ_SLOW, Keys::All,
+        ("set", "1.0.0", "Get a difference")),
+    row(Name::LaterCollection, "sdiffstore", -3, GROW_SLOW, Keys::All,
+        ("set", "1.0.0", "Store a difference")),
     row(Name::Select, "select", 2, LOCAL, Keys::None,
         ("connection", "1.0.0", "Change the selected database for the current connection")),
     row(Name::Service, "sentinel", -2, CONTAINER, Keys::None,
@@ -288,12 +279,42 @@ pub static TABLE: &[Spec] = &[
         ("string", "1.0.0", "Set the value of a key if it does not exist")),
     row(Name::SetRange, "setrange", 4, GROW_SLOW, Keys::First,
         ("string", "2.2.0", "Overwrite a part of a value")),
+    row(Name::LaterCollection, "sinter", -2, READ_SLOW, Keys::All,
+        ("set", "1.0.0", "Get an intersection")),
+    row(Name::LaterCollection, "sintercard", -3, READ_MOVABLE, Keys::Counted,
+        ("set", "7.0.0", "Count an intersection")),
+    row(Name::LaterCollection, "sinterstore", -3, GROW_SLOW, Keys::All,
+        ("set", "1.0.0", "Store an intersection")),
+    row(Name::LaterCollection, "sismember", 3, READ, Keys::First,
+        ("set", "1.0.0", "Determine if a member exists")),
+    row(Name::LaterCollection, "smembers", 2, READ_SLOW, Keys::First,
+        ("set", "1.0.0", "Get all members")),
+    row(Name::LaterCollection, "smismember", -3, READ, Keys::First,
+        ("set", "6.2.0", "Determine which members exist")),
+    row(Name::LaterCollection, "smove", 4, WRITE, Keys::FirstTwo,
+        ("set", "1.0.0", "Move a member")),
+    row(Name::LaterCollection, "sort", -2, GROW_MOVABLE, Keys::First,
+        ("generic", "1.0.0", "Get or store sorted elements")),
+    row(Name::LaterCollection, "sort_ro", -2, READ_MOVABLE, Keys::First,
+        ("generic", "7.0.0", "Get sorted elements")),
+    row(Name::LaterCollection, "spop", -2, WRITE, Keys::First,
+        ("set", "1.0.0", "Take random members")),
+    row(Name::LaterCollection, "srandmember", -2, READ_SLOW, Keys::First,
+        ("set", "1.0.0", "Get random members")),
+    row(Name::LaterCollection, "srem", -3, WRITE, Keys::First,
+        ("set", "1.0.0", "Remove members")),
+    row(Name::LaterCollection, "sscan", -3, READ_SLOW, Keys::First,
+        ("set", "2.8.0", "Find members")),
     row(Name::StrLen, "strlen", 2, READ, Keys::First,
         ("string", "2.2.0", "Get the length of the value stored in a key")),
     row(Name::Subscribe, "subscribe", -2, PUBSUB, Keys::None,
         ("pubsub", "2.0.0", "Listen for messages to the given channels")),
     row(Name::SubStr, "substr", 4, READ_SLOW, Keys::First,
         ("string", "1.0.0", "Get a part of a value")),
+    row(Name::LaterCollection, "sunion", -2, READ_SLOW, Keys::All,
+        ("set", "1.0.0", "Get a union")),
+    row(Name::LaterCollection, "sunionstore", -3, GROW_SLOW, Keys::All,
+        ("set", "1.0.0", "Store a union")),
     row(Name::Time, "time", 1, LOCAL, Keys::None,
         ("server", "2.6.0", "Return the current time")),
     row(Name::Touch, "touch", -2, READ, Keys::All,
@@ -318,24 +339,44 @@ pub static TABLE: &[Spec] = &[
         ("sorted-set", "1.2.0", "Count the members")),
     row(Name::Collection, "zcount", 4, READ, Keys::First,
         ("sorted-set", "2.0.0", "Count members by score")),
+    row(Name::LaterCollection, "zdiff", -3, READ_MOVABLE, Keys::Counted,
+        ("sorted-set", "6.2.0", "Get a difference")),
+    row(Name::LaterCollection, "zdiffstore", -4, GROW_MOVABLE, Keys::FirstAndCounted,
+        ("sorted-set", "6.2.0", "Store a difference")),
     row(Name::Collection, "zincrby", 4, GROW, Keys::First,
         ("sorted-set", "1.2.0", "Add to a score")),
+    row(Name::LaterCollection, "zinter", -3, READ_MOVABLE, Keys::Counted,
+        ("sorted-set", "6.2.0", "Get an intersection")),
+    row(Name::LaterCollection, "zintercard", -3, READ_MOVABLE, Keys::Counted,
+        ("sorted-set", "7.0.0", "Count an intersection")),
+    row(Name::LaterCollection, "zinterstore", -4, GROW_MOVABLE, Keys::FirstAndCounted,
+        ("sorted-set", "2.0.0", "Store an intersection")),
+    row(Name::LaterCollection, "zlexcount", 4, READ, Keys::First,
+        ("sorted-set", "2.8.9", "Count members by name")),
+    row(Name::LaterCollection, "zmpop", -4, WRITE_MOVABLE, Keys::Counted,
+        ("sorted-set", "7.0.0", "Take members from one of several sets")),
     row(Name::Collection, "zmscore", -3, READ, Keys::First,
         ("sorted-set", "6.2.0", "Get scores")),
     row(Name::Collection, "zpopmax", -2, WRITE, Keys::First,
         ("sorted-set", "5.0.0", "Take the last members")),
     row(Name::Collection, "zpopmin", -2, WRITE, Keys::First,
         ("sorted-set", "5.0.0", "Take the first members")),
+    row(Name::LaterCollection, "zrandmember", -2, READ_SLOW, Keys::First,
+        ("sorted-set", "6.2.0", "Get random members")),
     row(Name::Collection, "zrange", -4, READ_SLOW, Keys::First,
         ("sorted-set", "1.2.0", "Get a range of members")),
     row(Name::Collection, "zrangebylex", -4, READ_SLOW, Keys::First,
         ("sorted-set", "2.8.9", "Get members by name")),
     row(Name::Collection, "zrangebyscore", -4, READ_SLOW, Keys::First,
         ("sorted-set", "1.0.5", "Get members by score")),
+    row(Name::LaterCollection, "zrangestore", -5, GROW_SLOW, Keys::FirstTwo,
+        ("sorted-set", "6.2.0", "Store a range of members")),
     row(Name::Collection, "zrank", 3, READ, Keys::First,
         ("sorted-set", "2.0.0", "Get the rank of a member")),
     row(Name::Collection, "zrem", -3, WRITE, Keys::First,
         ("sorted-set", "1.2.0", "Remove members")),
+    row(Name::LaterCollection, "zremrangebylex", 4, WRITE_SLOW, Keys::First,
+        ("sorted-set", "2.8.9", "Remove members by name")),
     row(Name::Collection, "zremrangebyrank", 4, WRITE_SLOW, Keys::First,
         ("sorted-set", "2.0.0", "Remove members by rank")),
     row(Name::Collection, "zremrangebyscore", 4, WRITE_SLOW, Keys::First,
@@ -352,6 +393,10 @@ pub static TABLE: &[Spec] = &[
         ("sorted-set", "2.8.0", "Find members")),
     row(Name::Collection, "zscore", 3, READ, Keys::First,
         ("sorted-set", "1.2.0", "Get a score")),
+    row(Name::LaterCollection, "zunion", -3, READ_MOVABLE, Keys::Counted,
+        ("sorted-set", "6.2.0", "Get a union")),
+    row(Name::LaterCollection, "zunionstore", -4, GROW_MOVABLE, Keys::FirstAndCounted,
+        ("sorted-set", "2.0.0", "Store a union")),
 ];
 
 /// The permission for the command of the store with this name.

@@ -20,6 +20,9 @@ const INTEGER_MAX_BYTES: usize = 20;
 /// The encoded size of the length in front of a word, a key or a part of a transaction.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
+/// The length of a watched key has its database above so many bits.
+const DATABASE_SHIFT: u32 = 24;
+
 /// Commands that are executed together, without any other command in between. They stay encoded until they
 /// are executed, because short commands would take ten times as much memory otherwise.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -42,8 +45,9 @@ impl Transaction {
     }
 
     /// Encodes a watched key with its mark, which changes whenever the key does.
-    pub fn add_watched(watched: &mut Vec<u8>, key: &[u8], mark: u64) {
-        Writer::new(watched).length_prefixed(key).u64(mark);
+    pub fn add_watched(watched: &mut Vec<u8>, database: u8, key: &[u8], mark: u64) {
+        let place = u32::from(database) << DATABASE_SHIFT | key.len() as u32;
+        Writer::new(watched).u32(place).bytes(key).u64(mark);
     }
 
     /// Encodes a command.
@@ -55,11 +59,16 @@ impl Transaction {
         }
     }
 
-    /// The watched keys with their marks.
-    pub fn watched(&self) -> impl Iterator<Item = (&[u8], u64)> {
+    /// The watched keys, each after its database and before its mark.
+    pub fn watched(&self) -> impl Iterator<Item = (u8, &[u8], u64)> {
         let mut reader = Reader::new(&self.watched);
         core::iter::from_fn(move || {
-            Some((reader.length_prefixed(limits::KEY_MAX_BYTES).ok()?, reader.u64().ok()?))
+            let place = reader.u32().ok()?;
+            let database =
+                Some((place >> DATABASE_SHIFT) as u8).filter(|it| *it < acl::DATABASES)?;
+            let length = place as usize % (1 << DATABASE_SHIFT);
+            let key = reader.bytes(length).ok().filter(|_| length <= limits::KEY_MAX_BYTES)?;
+            Some((database, key, reader.u64().ok()?))
         })
     }
 
@@ -92,7 +101,7 @@ impl Transaction {
         let transaction = Transaction { watched: part()?, commands: part()? };
         // Both iterators end early at malformed bytes.
         let watched: usize =
-            transaction.watched().map(|(key, _)| Transaction::watched_length_of(key)).sum();
+            transaction.watched().map(|(_, key, _)| Transaction::watched_length_of(key)).sum();
         let words = transaction.words().take(limits::COMMAND_WORDS_MAX);
         let commands: usize = words.map(|words| Transaction::length_of(&words)).sum();
         let is_whole =
@@ -103,9 +112,11 @@ impl Transaction {
 
 impl Write {
     /// Calls `note` for each key that gets a new value or deadline. The last argument computes the length of
-    /// the value from that of another key, the second argument, which is often the same.
+    /// the value from that of another key, the second argument, which is often the same. A cluster that
+    /// `has_trees` stores large collections outside of values.
     pub fn lengths<'a>(
         &'a self,
+        has_trees: bool,
         mut note: impl FnMut(&'a Bytes, &'a Bytes, &dyn Fn(usize) -> usize),
     ) {
         match self {
@@ -130,7 +141,14 @@ impl Write {
             | Write::ExpireAt { key, .. }
             | Write::GetEx { key, .. }
             | Write::Persist(key) => note(key, key, &|length| length),
-            Write::Transfer { from, to, .. } => note(to, from, &|length| length),
+            Write::Transfer { from, to, .. } | Write::TransferTo { from, to, .. } => {
+                note(to, from, &|length| length);
+            }
+            Write::Collection(call) if has_trees => {
+                for (key, _) in call.keys().filter(|(_, access)| *access != acl::Access::Read) {
+                    note(key, key, &|length| call.packed_length_after(length));
+                }
+            }
             Write::Collection(call) => {
                 note(call.key(), call.key(), &|length| call.length_after(length))
             }
@@ -138,6 +156,8 @@ impl Write {
             | Write::Del(_)
             | Write::DelIf { .. }
             | Write::Flush
+            | Write::FlushAll
+            | Write::Waiters { .. }
             | Write::Notify(_)
             | Write::Eval(_)
             | Write::LoadScript(_)

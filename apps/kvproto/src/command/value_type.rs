@@ -11,6 +11,8 @@ pub enum ValueType {
     SortedSet,
     /// A sequence of elements.
     List,
+    /// Members without an order.
+    Set,
 }
 
 impl ValueType {
@@ -21,12 +23,19 @@ impl ValueType {
             ValueType::Hash => "hash",
             ValueType::SortedSet => "zset",
             ValueType::List => "list",
+            ValueType::Set => "set",
         }
     }
 
     /// The type with this name, in any case.
     pub fn named(name: &[u8]) -> Option<ValueType> {
-        let all = [ValueType::String, ValueType::Hash, ValueType::SortedSet, ValueType::List];
+        let all = [
+            ValueType::String,
+            ValueType::Hash,
+            ValueType::SortedSet,
+            ValueType::List,
+            ValueType::Set,
+        ];
         all.into_iter().find(|it| name.eq_ignore_ascii_case(it.name().as_bytes()))
     }
 }

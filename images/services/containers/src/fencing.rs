@@ -122,7 +122,7 @@ pub(super) fn permitted_write(
         reader.u8()? == WRITE && is_owner(NodeKey(reader.u16()?), Epoch(reader.u64()?));
     base::codec::ensure(is_permitted)?;
     let write = command.slice_ref(reader.rest());
-    Ok((Write::split_grant(&write).0, Write::decode(&write)?))
+    Ok((Write::split(&write).0.grant, Write::decode(&write)?))
 }
 
 impl Containers {

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use api::cluster::Protocol;
 use api::transport::redis;
 use api::{Answer, Cluster, Nodes, activity, client};
-use backup::State;
+use backup::{Reading, State};
 use base::LogIndex;
 use hostkit::clock;
 use serde_json::Value;
@@ -28,7 +28,8 @@ const EXPLANATIONS_MAX: usize = 3;
 
 /// Something that the cluster does not have as the backup has it.
 enum Difference {
-    Key(Vec<u8>),
+    /// A key, after its database.
+    Key(u8, Vec<u8>),
     Mesh,
     Container(String),
     Image(crypto::Digest),
@@ -38,10 +39,10 @@ impl Difference {
     /// Whether the entries after `index` have changed it.
     fn is_explained(&self, backup: &State, now: &State, index: LogIndex) -> bool {
         match self {
-            Difference::Key(key) => {
+            Difference::Key(database, key) => {
                 let store = backup.store();
                 let last = index.0 + store.entry_version().0 - store.applied().0;
-                !(1..=last).contains(&now.store().version(key).0)
+                !(1..=last).contains(&now.store().version_in(*database, key).0)
             }
             Difference::Mesh => backup.registry().to_manifest() != now.registry().to_manifest(),
             Difference::Container(name) => {
@@ -53,7 +54,10 @@ impl Difference {
 
     fn describe(&self) -> String {
         match self {
-            Difference::Key(key) => format!("the key '{}'", key.escape_ascii()),
+            Difference::Key(0, key) => format!("the key '{}'", key.escape_ascii()),
+            Difference::Key(database, key) => {
+                format!("the key '{}' of database {database}", key.escape_ascii())
+            }
             Difference::Mesh => "the configuration of the mesh".into(),
             Difference::Container(name) => format!("the container '{name}'"),
             Difference::Image(digest) => format!("the image sha256:{digest}"),
@@ -132,19 +136,37 @@ fn compare_keys(cluster: &dyn Cluster, state: &State) -> anyhow::Result<Vec<Diff
         if batch.is_empty() {
             break;
         }
-        let commands: Vec<_> = batch.iter().map(|reading| &reading.words[..]).collect();
+        let (commands, places) = with_selections(&batch);
+        let commands: Vec<_> = commands.iter().map(Vec::as_slice).collect();
         let address = cluster
             .address(*node, Protocol::Redis)
             .with_context(|| format!("the Redis port of node {node} is unknown"))?;
         let found = retry(|| redis::replies(cluster.credentials(), address, &commands, TIMEOUT))
             .with_context(|| format!("node {node}"))?;
-        let differing = batch.iter().zip(found).filter(|(reading, found)| reading.reply != *found);
-        let mut keys: Vec<_> = differing.map(|(reading, _)| reading.key()).collect();
+        let differing = batch.iter().zip(places).filter(|(it, place)| it.reply != found[*place]);
+        let mut keys: Vec<_> =
+            differing.map(|(reading, _)| (reading.database, reading.key())).collect();
         keys.dedup();
-        differences.extend(keys.into_iter().map(|key| Difference::Key(key.into())));
+        differences
+            .extend(keys.into_iter().map(|(database, key)| Difference::Key(database, key.into())));
         activity::advance(bytes)?;
     }
     Ok(differences)
+}
+
+/// The commands for a new connection, and the place of each reading among them.
+fn with_selections(readings: &[Reading]) -> (Vec<Vec<Vec<u8>>>, Vec<usize>) {
+    let mut commands = Vec::new();
+    let mut places = Vec::new();
+    let mut selected = 0;
+    for reading in readings {
+        if std::mem::replace(&mut selected, reading.database) != reading.database {
+            commands.push(vec!["select".into(), reading.database.to_string().into()]);
+        }
+        places.push(commands.len());
+        commands.push(reading.words.iter().map(|word| word.to_vec()).collect());
+    }
+    (commands, places)
 }
 
 fn compare_services(cluster: &dyn Cluster, state: &State) -> anyhow::Result<Vec<Difference>> {
@@ -198,7 +220,7 @@ mod tests {
         let state = backup.state();
         let version = state.store().version(b"key");
         let image = state.images().into_keys().next();
-        let key = |key: &str| Difference::Key(key.into());
+        let key = |key: &str| Difference::Key(0, key.into());
         let container = Difference::Container("t".into());
         for unchanged in
             [key("key"), Difference::Mesh, container, Difference::Image(image.unwrap())]

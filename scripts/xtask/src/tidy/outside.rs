@@ -57,7 +57,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("zerocopy", "virtio"),
     // On the host only.
     ("arbitrary", "interpreters"),
-    ("arrayvec", "vswitch"),
+    ("arrayvec", "keyspace vswitch"),
     ("bech32", "backup"),
     ("clap_complete", "coterie"),
     ("clap_mangen", "coterie"),

@@ -133,7 +133,9 @@ impl World {
                     self.proposed.push(payload)
                 }
                 Output::Log(sessions::Output::Forward { .. }) => panic!("there is nobody else"),
-                Output::Service(kv::service::Output::Broadcast { .. }) => {}
+                Output::Service(
+                    kv::service::Output::Broadcast { .. } | kv::service::Output::Send { .. },
+                ) => {}
                 Output::Log(sessions::Output::ReadIndex { context }) => {
                     self.questions.push(context)
                 }

@@ -134,7 +134,10 @@ impl World {
                     assert_ne!(to, node(1), "nobody talks to himself");
                     assert!((1..=limits::MESSAGE_MAX_BYTES).contains(&bytes.len()));
                 }
-                Output::Service(kv::service::Output::Broadcast { bytes }) => {
+                Output::Service(
+                    kv::service::Output::Broadcast { bytes }
+                    | kv::service::Output::Send { bytes, .. },
+                ) => {
                     assert!((1..=limits::MESSAGE_MAX_BYTES).contains(&bytes.len()));
                 }
                 Output::Log(sessions::Output::ReadIndex { context }) => {

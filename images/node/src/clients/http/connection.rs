@@ -220,6 +220,13 @@ impl HttpClient {
             self.answer(&mut Response::text(404, "no such key"));
             return Some(404);
         };
+        if kv.machine().is_oversized(key) {
+            self.answer(&mut Response::text(
+                409,
+                kv::machine::OVERSIZED.trim_start_matches("ERR "),
+            ));
+            return Some(409);
+        }
         let Selection { mut response, part } = request.select(kv.machine().version(key).0, length);
         let Some(part) = part else {
             self.answer(&mut response);

@@ -96,16 +96,20 @@ fn describe(payload: &Payload, caller: &Caller) -> Description {
 }
 
 fn of_store(content: &Bytes, caller: &Caller) -> String {
-    let write = match Entry::decode(content) {
+    let (write, database) = match Entry::decode(content) {
         Ok(Entry::Tick { .. }) => return "time passes".into(),
-        Ok(Entry::Request { request, .. }) => Write::decode(&request.command),
-        Err(error) => Err(error),
+        Ok(Entry::Request { request, .. }) => {
+            (Write::decode(&request.command), Write::split(&request.command).0.database)
+        }
+        Err(error) => (Err(error), 0),
     };
     let Ok(write) = write else { return "malformed".into() };
     let (name, key, count) = name_and_keys(&write);
     let name = if let Write::Collection(_) = write { &name.to_ascii_uppercase() } else { name };
-    let Some(key) = key.filter(|key| caller.may_read(key)).map(|key| String::from_utf8_lossy(key))
-    else {
+    let may_read = |key: &&Bytes| {
+        caller.has(|it| it.may_use_database(database) && it.allow_key(key, acl::Access::Read))
+    };
+    let Some(key) = key.filter(may_read).map(|key| String::from_utf8_lossy(key)) else {
         return name.into();
     };
     // Control characters would reach the terminal of the shell.
@@ -121,10 +125,15 @@ fn name_and_keys(write: &Write) -> (&'static str, Option<&Bytes>, usize) {
         Write::Del(keys) => return ("DEL", keys.first(), keys.len()),
         Write::MSet(pairs) => return ("MSET", pairs.first().map(|it| &it.0), pairs.len()),
         Write::MSetNx(pairs) => return ("MSETNX", pairs.first().map(|it| &it.0), pairs.len()),
-        Write::Flush => return ("FLUSHALL", None, 0),
+        Write::Flush => return ("FLUSHDB", None, 0),
+        Write::FlushAll => return ("FLUSHALL", None, 0),
+        Write::Waiters { are_waiting: true, .. } => return ("clients keep waiting", None, 0),
+        Write::Waiters { .. } => return ("a client stops waiting", None, 0),
+        Write::TransferTo { from, mode: Transfer::RenameNx, .. } => ("MOVE", from),
+        Write::TransferTo { from, .. } => ("COPY", from),
         Write::Transaction(_) => return ("EXEC", None, 0),
         Write::Notify(_) => return ("CONFIG SET notify-keyspace-events", None, 0),
-        Write::Collection(call) => (call.name(), call.key()),
+        Write::Collection(call) => (call.name(), call.sources().first().unwrap_or(call.key())),
         Write::Eval(_) => return ("EVAL", None, 0),
         Write::LoadScript(_) => return ("SCRIPT LOAD", None, 0),
         Write::FlushScripts => return ("SCRIPT FLUSH", None, 0),

@@ -58,7 +58,7 @@ pub fn all() -> impl Iterator<Item = Part> {
         Kind::String => store::STRINGS,
         Kind::Hash => store::HASHES,
         Kind::SortedSet => store::SORTED_SETS,
-        Kind::List => store::LISTS,
+        Kind::List | Kind::Set => store::LISTS,
         Kind::Lease => store::LEASES,
     };
     (0..).map_while(Kind::of).map(of_kind).chain(store::OTHERS).chain(services::ALL)
