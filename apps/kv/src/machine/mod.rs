@@ -42,7 +42,7 @@ mod usage;
 mod waiters;
 mod write;
 
-use alloc::collections::TryReserveError;
+use alloc::collections::{TryReserveError, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -180,7 +180,7 @@ pub struct KvMachine {
     /// What the collections of the entry that is being applied have used.
     usage: Usage,
     /// The queues of waiters for which the entry that is being applied may have brought elements.
-    ready: Vec<waiters::QueueKey>,
+    ready: VecDeque<waiters::QueueKey>,
     /// The node that this state machine runs on, and its epoch.
     origin: Option<(NodeId, u64)>,
     /// See [`KvMachine::take_unblocked`].
@@ -232,7 +232,7 @@ impl KvMachine {
             engine: None,
             events: None,
             usage: Usage::default(),
-            ready: Vec::new(),
+            ready: VecDeque::new(),
             origin: None,
             unblocked: Vec::new(),
             sessions: Sessions::default(),

@@ -218,38 +218,45 @@ impl KvMachine {
     #[inline(never)]
     pub(super) fn note_ready(&mut self, kind: Kind, key: &[u8]) {
         let queue = queue_key(self.keyspace.selected(), kind, key);
-        if self.ready.last() != Some(&queue) && self.keyspace.item_in(WAITERS, &queue).is_some() {
-            self.ready.push(queue);
+        if self.ready.back() != Some(&queue) && self.keyspace.item_in(WAITERS, &queue).is_some() {
+            self.ready.push_back(queue);
         }
     }
 
     /// At the end of an entry: hands out the elements that it has brought, and ends the waiters that are due.
     #[inline(never)]
     pub(super) fn attend_waiters(&mut self) {
-        let ready = core::mem::take(&mut self.ready);
         if self.keyspace.is_reindexing() {
-            return;
+            return self.ready.clear();
         }
         let mut places = 0;
-        for queue in &ready {
-            self.serve(queue, &mut places);
-        }
-        let mut key = Vec::new();
-        while places < PLACES_PER_ENTRY_MAX
-            && let Some(item) = self.keyspace.first_due_waiter(self.clock_ms())
-        {
-            self.keyspace.cells().copy_key(item, &mut key);
-            places += 1;
-            if self.keyspace.cells().is_tree(item) {
-                self.keyspace.set_deadline(item, NEVER);
-                self.serve(&key, &mut places);
-            } else if let Some(waiter) = self.waiter(&key) {
-                let reply =
-                    if waiter.until_ms <= self.clock_ms() { Reply::NilArray } else { LAPSED };
-                places += self.end_waiter(&waiter, reply.into());
+        loop {
+            // Serving a waiter can bring an element to another queue.
+            if let Some(queue) = self.ready.pop_front() {
+                self.serve(&queue, &mut places);
+            } else if places < PLACES_PER_ENTRY_MAX
+                && let Some(item) = self.keyspace.first_due_waiter(self.clock_ms())
+            {
+                self.attend_due(item, &mut places);
             } else {
-                self.keyspace.remove(item);
+                return;
             }
+        }
+    }
+
+    /// Serves a queue that an earlier entry has left, or ends a waiter whose time is up.
+    fn attend_due(&mut self, item: CellId, places: &mut usize) {
+        let mut key = Vec::new();
+        self.keyspace.cells().copy_key(item, &mut key);
+        *places += 1;
+        if self.keyspace.cells().is_tree(item) {
+            self.keyspace.set_deadline(item, NEVER);
+            self.serve(&key, places);
+        } else if let Some(waiter) = self.waiter(&key) {
+            let reply = if waiter.until_ms <= self.clock_ms() { Reply::NilArray } else { LAPSED };
+            *places += self.end_waiter(&waiter, reply.into());
+        } else {
+            self.keyspace.remove(item);
         }
     }
 
