@@ -515,3 +515,5 @@ mod memory_tests;
 mod snapshot_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tree_tests;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
+use kv::machine::{APPLICATIONS_VERSION, PREFIX_BYTES, Settings};
 use kv::resp::{Parsed, Parser};
 use kv::service::ClientId;
 use kv::testing::{Fixture, Output};
@@ -30,9 +31,15 @@ struct World {
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let portion = usize::from(input.u8()).max(1);
-    let is_late = input.u8() & 1 != 0;
+    let flags = input.u8();
+    let is_late = flags & 1 != 0;
     let bytes = input.rest();
     let mut world = World::new();
+    if flags & 2 != 0 {
+        let settings = Settings { version: APPLICATIONS_VERSION, store_bytes: 16 << 20 };
+        world.index = world.index.next();
+        world.service.handle_settings(world.index, settings, world.now);
+    }
     for portion in bytes.chunks(portion) {
         world.feed(portion, is_late);
     }
@@ -129,9 +136,9 @@ impl World {
     fn drain(&mut self) {
         while let Some(output) = self.service.poll_output(self.now) {
             match output {
-                Output::Log(sessions::Output::Propose { payload, .. }) => {
-                    self.proposed.push(payload)
-                }
+                Output::Log(sessions::Output::Propose { payload, is_first_release, .. }) => self
+                    .proposed
+                    .push(payload.slice(if is_first_release { 0 } else { PREFIX_BYTES }..)),
                 Output::Log(sessions::Output::Forward { .. }) => panic!("there is nobody else"),
                 Output::Service(
                     kv::service::Output::Broadcast { .. } | kv::service::Output::Send { .. },

@@ -4,7 +4,9 @@ use base::LogIndex;
 use bytes::Bytes;
 use kv::KvMachine;
 use kv::command::Write;
-use kv::machine::{Entry, PREFIX_BYTES, Request, Settings, Stamp};
+use kv::machine::{
+    APPLICATIONS_VERSION, Entry, Outcome, PREFIX_BYTES, Request, Settings, Stamp, TYPES_VERSION,
+};
 
 use crate::input::Input;
 
@@ -16,7 +18,7 @@ pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let (mut one, mut other) = (KvMachine::new(), KvMachine::new());
     // The first release and later versions execute different writes.
-    let version = u32::from(input.below(2));
+    let version = [0, 1, TYPES_VERSION, APPLICATIONS_VERSION][usize::from(input.below(4))];
     let mut index = LogIndex(1);
     for machine in [&mut one, &mut other] {
         machine.apply_settings(index, Settings { version, store_bytes: STORE_BYTES });
@@ -33,8 +35,14 @@ pub(super) fn run(bytes: &[u8]) {
         }
         // What is no entry is applied as well: all nodes must do the same with it.
         index = index.next();
-        one.apply(index, &payload);
-        other.apply(index, &payload);
+        for machine in [&mut one, &mut other] {
+            while !machine.can_apply() {
+                machine.reclaim();
+            }
+            if let Outcome::Executed(answer) = machine.apply(index, &payload).outcome {
+                machine.release(answer);
+            }
+        }
         one.check_invariants();
     }
     assert_eq!(one.digest(), other.digest());
@@ -45,7 +53,9 @@ fn check_write(bytes: &Bytes) {
     if let Ok(write) = Write::decode(bytes) {
         let mut written = Vec::new();
         write.encode(&mut written);
-        assert_eq!(written, *bytes, "{write:?} has one form");
+        // The name of a call may be in any case.
+        let is_call = matches!(write, Write::Collection(_) | Write::Eval(_));
+        assert!(is_call || written == Write::split(bytes).1, "{write:?} has one form");
     }
 }
 
