@@ -43,9 +43,13 @@ errors! {
     NotElected Unknown "election: not leader"
     NobodyElected Unknown "election: no leader"
     NoLeaderKey Unknown "\"leader\" field must be provided"
-    KeyTooLong InvalidArgument "coterie: a key has at most 1024 bytes"
-    TooManyDeletions InvalidArgument "coterie: a request deletes at most 30000 keys; delete a smaller range"
-    LeaseFull FailedPrecondition "coterie: a lease has at most 10000 keys; grant another one"
+    KeyTooLong InvalidArgument
+        "coterie: a key has at most 8192 bytes; 1024 bytes for a lock, or until all members are upgraded"
+    TooManyDeletions InvalidArgument
+        "coterie: a request deletes at most 30000 keys that it uses again, or until all members are upgraded"
+    LeaseFull FailedPrecondition
+        "coterie: a lease has at most 10000 keys, unless they share a prefix of the user and all members are \
+         upgraded; grant another one"
     TooMuchWork InvalidArgument
         "coterie: too many keys at once; read them by key order, outside a transaction"
     ResponseTooLarge InvalidArgument

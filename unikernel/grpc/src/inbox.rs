@@ -17,8 +17,11 @@ const TINY_MAX_BYTES: usize = SMALL_MAX_BYTES / 4;
 /// The indices of the pools for small and for large messages.
 const SMALL: usize = 0;
 const LARGE: usize = 1;
-/// The sizes of the pools.
-const POOL_BYTES: [usize; 2] = [16 * SMALL_MAX_BYTES, MESSAGE_MAX_BYTES];
+/// The sizes of the pools. A message that exceeds its pool must be alone in it.
+const POOL_BYTES: [usize; 2] = [16 * SMALL_MAX_BYTES, base::limits::KV_COMMAND_MAX_BYTES - 64];
+/// JSON of unknown size waits for this much once it is not small. The few messages that are longer still take
+/// the rest without waiting, because others in their pool may be waiting for them.
+const JSON_LARGE_BYTES: usize = POOL_BYTES[LARGE];
 /// The size of a message is checked after each piece of JSON of this size.
 const JSON_PIECE_BYTES: usize = 4 * 1024;
 
@@ -68,7 +71,8 @@ impl Pools {
             Pressure::Some => bytes < SMALL_MAX_BYTES,
             Pressure::High => bytes <= TINY_MAX_BYTES,
         };
-        is_allowed && self.used_bytes[pool_of(bytes)] + bytes <= POOL_BYTES[pool_of(bytes)]
+        let used = self.used_bytes[pool_of(bytes)];
+        is_allowed && (used + bytes <= POOL_BYTES[pool_of(bytes)] || used == 0)
     }
 
     /// Whether the next bytes may belong to a message that will have to wait for the owner's memory.
@@ -242,8 +246,10 @@ impl Inbox {
         } else if let Some(message) = json.take() {
             self.state = State::Complete(message);
             self.set_reserved(bytes.min(self.reserved_bytes), pools);
+        } else if bytes > self.reserved_bytes.max(JSON_LARGE_BYTES) {
+            self.set_reserved(MESSAGE_MAX_BYTES, pools);
         } else if bytes > self.reserved_bytes {
-            self.reserve(MESSAGE_MAX_BYTES, pools);
+            self.reserve(JSON_LARGE_BYTES, pools);
         }
         Ok(())
     }

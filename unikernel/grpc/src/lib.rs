@@ -14,8 +14,9 @@
 //! methods accept a call that is gone, and do nothing.
 //!
 //! # Memory
-//! Requests are collected in 256 KiB for small messages and [`MESSAGE_MAX_BYTES`] for large ones. Those that
-//! find no room wait in the windows of HTTP/2, up to 1 MiB, which is enough for some hundred large requests.
+//! Requests are collected in 256 KiB for small messages and 1 MiB for large ones, or in up to
+//! [`MESSAGE_MAX_BYTES`] for a single one. Those that find no room wait in the windows of HTTP/2, up to 1 MiB,
+//! which is enough for some hundred large requests.
 //! Responses are limited by the owner, which heeds [`Connection::has_room`].
 //!
 //! # Calls that the connection fails
@@ -47,8 +48,8 @@ pub use connection::Connection;
 pub use inbox::Pressure;
 pub use status::{Code, Status};
 
-/// Maximum size of a client's message as protobuf. With a short header, it fits a command of the store.
-pub const MESSAGE_MAX_BYTES: usize = base::limits::KV_COMMAND_MAX_BYTES - 64;
+/// Maximum size of a client's message as protobuf.
+pub const MESSAGE_MAX_BYTES: usize = base::limits::ETCD_REQUEST_MAX_BYTES;
 
 /// Maximum number of concurrent calls. Go's clients put all of theirs on one connection.
 pub const CALLS_MAX: usize = 1_024;

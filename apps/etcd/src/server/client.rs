@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 
 use acl::{Caller, Denied, Permission, Policy, Refusal, Transport};
-use base::Instant;
+use base::{Instant, limits};
 use etcdapi::{METHODS, Method};
 use grpc::{CallId, Connection, Event, Pressure};
 use http1::RequestHead;
@@ -143,7 +143,9 @@ impl Client {
         // A client that only has output must be heard, because it widens its windows as it reads.
         let may_receive = self.queued_bytes == 0
             && kv.may_buffer(self.id, self.connection.input_bytes() + wanted);
-        let pressure = if may_receive && wanted > 0 {
+        // The memory that is kept for this case is enough for the longest command of Redis.
+        let fits = wanted <= limits::KV_COMMAND_MAX_BYTES || !kv.is_nearly_out_of_memory();
+        let pressure = if may_receive && wanted > 0 && fits {
             Pressure::None
         } else if kv.is_nearly_out_of_memory() {
             Pressure::High

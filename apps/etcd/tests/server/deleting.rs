@@ -163,3 +163,12 @@ fn a_snapshot_of_the_leader_ends_a_deletion() {
     node.reclaims = true;
     deleted_at(&node.take(watch), 5_000);
 }
+
+#[test]
+fn redis_hears_of_every_key() {
+    let mut node = Node::wide();
+    node.fill(0..3_000, 0, 0);
+    node.redis("CONFIG SET notify-keyspace-events EA\nSUBSCRIBE __keyevent@0__:del");
+    node.ok(DeleteRange, all(json!({})));
+    assert_eq!(node.redis("").matches("message").count(), 3_000);
+}

@@ -83,3 +83,68 @@ fn a_parcel_is_hidden_and_expires() {
     node.wait(1_100);
     assert_eq!(node.replica.memory_bytes(), 0);
 }
+
+#[test]
+fn the_longest_value_takes_two_entries() {
+    for is_json in [false, true] {
+        let mut node = Node::wide();
+        node.is_json = is_json;
+        let value =
+            String::from_iter((0..STORED_VALUE_MAX_BYTES / 8).map(|it| format!("v{it:07}")));
+        let key = text(STORED_KEY_MAX_BYTES);
+        let watch = node.watch(json!({"key": key}));
+        let guarded = json!({
+            "compare": [{"key": key, "target": "MOD"}],
+            "success": [{"request_put": {"key": key, "value": value}}],
+            "failure": [{"request_range": {"key": key}}],
+        });
+        let before = node.log.len();
+        node.check(Txn, guarded.clone(), json!({"succeeded": true}));
+        assert_eq!(node.log.len(), before + 2);
+        assert!(node.log.iter().all(|it| it.len() <= base::limits::ENTRY_PAYLOAD_MAX_BYTES));
+        node.gets(watch, json!([{"events": [{"kv": {"value": value}}]}]));
+        node.install_snapshot();
+        let found = json!({"response_range": {"kvs": [{"value": value}]}});
+        node.check(Txn, guarded, json!({"responses": [found]}));
+        for length in [STORED_VALUE_MAX_BYTES + 1, 2 * MIB, 5 * MIB] {
+            node.check(Put, json!({"key": "a", "value": text(length)}), "request is too large");
+        }
+        assert_eq!(node.replica.keyspace().lease_count(), 0, "no parcel is left");
+    }
+}
+
+#[test]
+fn a_long_request_fails_as_a_whole() {
+    let put = json!({"key": "a", "value": text(1_400_000)});
+    let mut old = Node::new();
+    let before = old.log.len();
+    old.check(Put, put.clone(), "request is too large");
+    assert_eq!(old.log.len(), before);
+
+    let mut node = Node::wide();
+    for ceiling in [MIB, 0] {
+        node.on_both(|it| it.set_ceiling(ceiling as u64));
+        node.check(Put, put.clone(), "space exceeded");
+    }
+    node.on_both(|it| it.set_ceiling(u64::MAX));
+    // The parcel is flushed, or its client leaves.
+    for leaves in [false, true] {
+        node.commits = false;
+        let call = node.open(Put, put.clone());
+        node.run();
+        if leaves {
+            node.close(call.0);
+            node.connect(false);
+            node.commits = true;
+            node.wait(31_000);
+        } else {
+            node.redis("FLUSHALL");
+            node.commits = true;
+            node.gets(call, json!(["timed out"]));
+        }
+        assert_eq!(node.replica.memory_bytes(), 0);
+    }
+    (0..13).for_each(|it| node.fill(it..it + 1, MIB, 0));
+    node.check(Put, put, "space exceeded");
+    assert_eq!(node.replica.keyspace().lease_count(), 0);
+}

@@ -163,7 +163,7 @@ fn clients_that_never_read_do_not_hold_up_long_writes() {
 
 /// Many clients put a long value at once, while the log commits once a second for a minute.
 fn put_together(clients: usize, value_bytes: usize, is_json: bool, announces_size: bool) {
-    let mut node = Node::new();
+    let mut node = Node::wide();
     node.put("a", "");
     node.is_json = is_json;
     node.commits = false;
@@ -191,6 +191,13 @@ fn put_together(clients: usize, value_bytes: usize, is_json: bool, announces_siz
 #[test]
 fn clients_that_wait_for_their_turn_are_not_idle() {
     put_together(100, 100_000, true, false);
+}
+
+#[test]
+fn the_longest_requests_take_turns() {
+    put_together(10, base::limits::STORED_VALUE_MAX_BYTES, false, false);
+    put_together(10, base::limits::STORED_VALUE_MAX_BYTES, true, false);
+    put_together(10, base::limits::STORED_VALUE_MAX_BYTES, true, true);
 }
 
 #[test]

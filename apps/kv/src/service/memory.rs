@@ -151,7 +151,7 @@ impl KvService {
 
     /// Whether even commands and replies of a few KiB must take turns: a long one would not fit any more.
     pub fn is_nearly_out_of_memory(&self) -> bool {
-        self.buffers_used() + limits::KV_COMMAND_MAX_BYTES > self.buffers_max()
+        self.buffers_used() + limits::ETCD_REQUEST_MAX_BYTES > self.buffers_max()
     }
 
     /// The number of clients that were disconnected because memory was short.

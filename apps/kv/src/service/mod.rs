@@ -410,7 +410,11 @@ impl KvService {
 
     /// Frees some memory that is no longer needed. Returns whether there is more.
     pub fn reclaim(&mut self) -> bool {
-        self.machine.reclaim();
+        if self.machine.is_deleting() {
+            self.delete_more();
+        } else {
+            self.machine.reclaim();
+        }
         if self.machine.owes_memory_of_replies() || self.machine.keyspace().is_held_up_by_trees() {
             self.relieve();
         }

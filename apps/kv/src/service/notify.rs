@@ -44,6 +44,16 @@ impl KvService {
         }
     }
 
+    /// Does a step of a long deletion, and passes its events to the clients.
+    #[cold]
+    pub(super) fn delete_more(&mut self) {
+        self.listen();
+        self.machine.reclaim();
+        if let Some(events) = self.machine.take_events() {
+            self.notify(&events, &mut Outcome::Ticked);
+        }
+    }
+
     /// Passes the events of an entry to the clients.
     #[inline(never)]
     pub(super) fn notify(&mut self, events: &Events, outcome: &mut Outcome) {

@@ -154,3 +154,22 @@ pub fn outlasts_operations(world: &mut World) -> Result<()> {
     ensure!(resp::get(&mut new.redis(1)?, "k")?.is_none(), "the key has outlived its lease");
     Ok(())
 }
+
+/// The longest key and the largest value reach a restored cluster.
+pub fn largest_are_backed_up(world: &mut World) -> Result<()> {
+    let key = "k".repeat(base::limits::STORED_KEY_MAX_BYTES);
+    let value = "v".repeat(base::limits::STORED_VALUE_MAX_BYTES);
+    let old = world.boot(&[])?;
+    for key in ["k", &key] {
+        put(&old, key, &value, 0)?;
+    }
+    let (file, new) = (old.folder().join("backup.tar").display().to_string(), world.cluster()?);
+    old.run(&["backup", &file])?;
+    old.run(&["down"])?;
+    new.restore(&file)?;
+    for key in ["k", &key] {
+        let found = call(&new, 2, "kv/range", &json!({"key": encoded(key)}))?;
+        ensure!(found["kvs"][0]["value"] == encoded(&value), "a value is not restored");
+    }
+    Ok(())
+}
