@@ -110,26 +110,31 @@ const FORMS: &[&str] = &[
     "UNWATCH",
 ];
 
-/// Transactions are compared exactly, so they omit forms with these parts: their replies depend on the time,
-/// have no order, or have intended differences.
-const INEXACT: &[&str] = &[
-    "BITCOUNT",
-    "BITPOS",
-    "CLIENT",
-    "COMMAND",
-    "CONFIG",
-    "FLOAT",
-    "FLUSH",
-    "GETEX",
-    "KEYS",
-    "LCS",
-    "OBJECT",
-    "PUB",
+/// The forms that only runs with several databases have.
+const DATABASE_FORMS: &[&str] = &[
+    "SELECT database",
+    "SELECT database",
+    "SELECT database",
+    "SELECT database",
+    "MOVE key database",
+    "MOVE any database",
+    "MOVE queue database",
+    "COPY key key DB database",
+    "COPY any any DB database REPLACE",
+    "DBSIZE",
+    "KEYS *",
     "RANDOMKEY",
-    "SCAN",
-    "TIME",
-    "TTL key",
-    "XAT",
+    "SCAN 0 COUNT 2",
+    "EVAL call 0 SELECT database",
+    "EVAL elsewhere 1 key database value",
+    "flush",
+];
+
+/// Transactions omit forms with these parts: their replies depend on the time, are random, need further
+/// commands, or have intended differences.
+const INEXACT: &[&str] = &[
+    "BITCOUNT", "BITPOS", "CLIENT", "COMMAND", "CONFIG", "FLOAT", "FLUSH", "flush", "GETEX",
+    "KEYS", "LCS", "OBJECT", "PUB", "RAND", "SCAN", "SPOP", "TIME", "TTL key", "XAT",
 ];
 
 const VALUES: &[&[u8]] = &[
@@ -181,30 +186,56 @@ const OFFSETS: &[&str] =
 const TIMES: &[&str] = &["0", "-1", "x", "1.5", "9223372036854775807", "-9223372036854775808"];
 const OPTIONS: &[&str] = &["NX", "xx", "GET", "KEEPTTL", "foo"];
 const CONDITIONS: &[&str] = &["NX", "XX", "gt", "LT", "foo"];
-const PATTERNS: &[&str] = &["*", "?", "[a-b]", "key:*", "k*2", "[^a]*", "\\a"];
+const PATTERNS: &[&str] = &["*", "?", "[a-b]", "key:*", "k*2", "[^a]*", "\\a", "m1*"];
+const DATABASES: &[&str] = &["0", "0", "0", "1", "1", "1", "15", "15", "16", "-1", "x"];
+const WRITE_ELSEWHERE: &str =
+    "redis.call('select', ARGV[1]) return redis.call('set', KEYS[1], ARGV[2])";
 
 /// Generates the commands of a seed.
 pub struct Generator {
     prng: Prng,
     deadlines: u64,
     has_collections: bool,
+    begins_large: bool,
+    has_databases: bool,
 }
 
-fn words(line: &str) -> Vec<Bytes> {
+/// The words of a line.
+pub fn words(line: &str) -> Vec<Bytes> {
     line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 
-/// Commands that reveal the whole state.
-pub fn final_reads() -> impl Iterator<Item = Vec<Bytes>> {
+/// Commands that reveal the whole state of a database.
+fn final_reads(database: &str) -> impl Iterator<Item = Vec<Bytes>> {
     let reads = ["GET", "PTTL"]
         .iter()
         .flat_map(|name| KEYS.iter().map(move |key| words(&format!("{name} {key}"))));
-    reads.chain(["DBSIZE", "HGETALL h", "ZRANGE z 0 -1 WITHSCORES"].map(words))
+    let collections = [
+        "KEYS *",
+        "DBSIZE",
+        "HGETALL h",
+        "SMEMBERS s",
+        "SMEMBERS t",
+        "LRANGE l 0 -1",
+        "LRANGE k 0 -1",
+        "LRANGE q 0 -1",
+        "ZRANGE z 0 -1 WITHSCORES",
+        "ZRANGE y 0 -1 WITHSCORES",
+        "ZRANGE tied 0 -1",
+    ];
+    [words(&format!("SELECT {database}"))].into_iter().chain(reads).chain(collections.map(words))
 }
 
 impl Generator {
+    /// The lowest bit of the seed is left for the protocol.
     pub fn new(seed: u64) -> Generator {
-        Generator { prng: Prng::new(seed), deadlines: 0, has_collections: seed % 4 >= 2 }
+        Generator {
+            prng: Prng::new(seed),
+            deadlines: 0,
+            has_collections: seed % 8 >= 2,
+            begins_large: seed % 8 >= 4,
+            has_databases: seed / 8 % 3 == 2,
+        }
     }
 
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
@@ -212,13 +243,17 @@ impl Generator {
     }
 
     fn form(&mut self) -> &'static str {
-        let is_typed = self.has_collections && self.prng.chance(2, 3);
+        if self.has_databases && self.prng.chance(1, 6) {
+            return self.pick(DATABASE_FORMS);
+        }
+        let is_typed = self.has_collections && self.prng.chance(5, 6);
         self.pick(if is_typed { collections::FORMS } else { FORMS })
     }
 
-    /// At least `count` commands.
+    /// At least `count` commands, and then reads of all that they have left.
     pub fn commands(&mut self, count: usize) -> Vec<Vec<Bytes>> {
-        let mut commands = Vec::new();
+        let filling = if self.begins_large { collections::FILLING } else { &[] };
+        let mut commands = Vec::from_iter(filling.iter().map(|form| self.command(form)));
         while commands.len() < count {
             if self.prng.chance(1, 30) {
                 self.transaction(&mut commands);
@@ -226,6 +261,8 @@ impl Generator {
             let form = self.form();
             commands.push(self.command(form));
         }
+        let databases = if self.has_databases { &["0", "1", "15"][..] } else { &["0"] };
+        commands.extend(databases.iter().flat_map(|database| final_reads(database)));
         commands
     }
 
@@ -245,7 +282,13 @@ impl Generator {
 
     /// A command of this form. Some have a word too many or too few.
     fn command(&mut self, form: &str) -> Vec<Bytes> {
-        let mut words: Vec<Bytes> = form.split(' ').map(|word| self.word(word)).collect();
+        let mut words = Vec::new();
+        for kind in form.split(' ') {
+            match collections::many(kind, &mut self.prng) {
+                Some(many) => words.extend(many.into_iter().map(Bytes::from)),
+                None => words.push(self.word(kind)),
+            }
+        }
         match self.prng.below(60) {
             0 if words.len() > 1 => drop(words.pop()),
             1 => words.push(Bytes::from_static(self.pick(OPTIONS).as_bytes())),
@@ -267,7 +310,10 @@ impl Generator {
             "option" => self.pick(OPTIONS),
             "condition" => self.pick(CONDITIONS),
             // Not `A` with `n`: Redis 7.0 forgets the `n` in `CONFIG GET` and after a failed `CONFIG SET`.
-            "classes" => self.pick(&["KEA", "nxKE$g", "Eg$", "K$n", "Kgx", "A", "", "Kq"]),
+            "classes" => self.pick(&["KEA", "nxKE$g", "Eg$", "K$n", "Kgx", "Esl", "A", "", "Kq"]),
+            "database" => self.pick(DATABASES),
+            "flush" => self.pick(&["FLUSHDB", "FLUSHDB", "FLUSHALL"]),
+            "elsewhere" => WRITE_ELSEWHERE,
             "pattern" => self.pick(PATTERNS),
             "seconds" | "millis" | "unix" | "unixmillis" => return self.time(kind),
             other => match collections::choices(other) {

@@ -89,6 +89,16 @@ const DIFFERENCES: &[Difference] = &[
     },
 ];
 
+/// The words of a command, or of the command that it passes to a script which only calls it.
+pub fn called(words: &[Bytes]) -> &[Bytes] {
+    match words {
+        [_, script, _, inner @ ..] if script.ends_with(b"(unpack(ARGV))") && !inner.is_empty() => {
+            inner
+        }
+        _ => words,
+    }
+}
+
 fn number(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
@@ -99,7 +109,7 @@ fn are_close(one: Option<f64>, other: Option<f64>) -> bool {
 }
 
 impl Case {
-    fn is(&self, name: &str) -> bool {
+    pub fn is(&self, name: &str) -> bool {
         self.words[0].eq_ignore_ascii_case(name.as_bytes())
     }
 
@@ -113,10 +123,12 @@ impl Case {
 
     /// Whether the replies are the same, apart from the moment and the order of lists without one.
     pub fn is_same(&self) -> bool {
-        let unit_ms = match &self.words[0].to_ascii_lowercase()[..] {
+        let unit_ms = match &called(&self.words)[0].to_ascii_lowercase()[..] {
             b"ttl" | b"expiretime" | b"time" => 1_000,
             b"pttl" | b"pexpiretime" => 1,
-            b"keys" | b"scan" | b"pubsub" => return self.ours.sorted() == self.theirs.sorted(),
+            b"keys" | b"pubsub" | b"smembers" | b"sinter" | b"sunion" | b"sdiff" => {
+                return self.ours.sorted() == self.theirs.sorted();
+            }
             b"randomkey" => {
                 return matches!(self.ours, Reply::Bulk(_))
                     == matches!(self.theirs, Reply::Bulk(_));

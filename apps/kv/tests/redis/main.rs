@@ -1,16 +1,18 @@
 //! Compares the store with Redis 7.0: random commands must get the same replies and notifications
 //! from both, in RESP2 and RESP3.
 //!
-//! `REDIS_COMMANDS` is the number of commands, 20,000 by default. A failure is printed as the shortest
+//! `REDIS_COMMANDS` is the number of commands, 40,000 by default. A failure is printed as the shortest
 //! sequence that was found. [`differences`] lists the intended differences.
 
 mod collections;
 mod commands;
 mod differences;
+mod pair;
 mod peer;
 mod reply;
 mod server;
 mod store;
+mod unordered;
 
 use std::fmt::Write;
 
@@ -18,6 +20,7 @@ use bytes::Bytes;
 
 use commands::Generator;
 use differences::Case;
+use pair::Pair;
 use peer::Peer;
 use reply::Reply;
 use server::Server;
@@ -37,39 +40,18 @@ fn first_difference(
     server: &mut Server,
     protocol: u64,
     commands: &[Words],
-) -> Option<(usize, Case)> {
-    let mut store = Store::new();
-    store.prepare(protocol);
-    server.prepare(protocol);
-    commands
-        .iter()
-        .enumerate()
-        .find_map(|(at, words)| Some((at, compare(&mut store, server, words)?)))
+) -> Option<(usize, Box<Case>)> {
+    let mut pair = Pair::new(server, protocol);
+    commands.iter().enumerate().find_map(|(at, words)| Some((at, pair.compare(words).err()?)))
 }
 
-/// Executes a command on both stores. Returns the replies or the messages if they should not differ.
-fn compare(store: &mut Store, server: &mut Server, words: &Words) -> Option<Case> {
-    let case =
-        Case { words: words.clone(), ours: store.execute(words), theirs: server.execute(words) };
-    let is_intended = if case.is_same() { case.sets_expired_key() } else { case.is_intended() };
-    // The values may differ as well. From here on, they must not.
-    if is_intended
-        && let Some(key) = words.get(1)
-        && let Reply::Bulk(value) = server.execute(&["GET".into(), key.clone()])
-        && !case.is_same()
-    {
-        store.execute(&["SET".into(), key.clone(), value.into(), "KEEPTTL".into()]);
-    }
-    let (ours, theirs) = (store.messages(), server.messages());
-    match (is_intended, case.is_same()) {
-        (true, _) => None,
-        (false, false) => Some(case),
-        (false, true) => (ours != theirs).then_some(Case { ours, theirs, ..case }),
-    }
-}
-
-/// Removes commands as long as there is still a difference.
-fn shorten(server: &mut Server, protocol: u64, mut commands: Vec<Words>) -> Vec<Words> {
+/// Removes commands as long as there is still a difference. Returns the rest, and their difference.
+fn shorten(
+    server: &mut Server,
+    protocol: u64,
+    mut commands: Vec<Words>,
+    mut case: Box<Case>,
+) -> (Vec<Words>, Box<Case>) {
     let mut count = commands.len();
     while count > 0 {
         let mut at = 0;
@@ -77,16 +59,17 @@ fn shorten(server: &mut Server, protocol: u64, mut commands: Vec<Words>) -> Vec<
             let mut fewer = commands.clone();
             fewer.drain(at..(at + count).min(commands.len()));
             match first_difference(server, protocol, &fewer) {
-                Some((last, _)) => {
+                Some((last, found)) => {
                     fewer.truncate(last + 1);
                     commands = fewer;
+                    case = found;
                 }
                 None => at += count,
             }
         }
         count /= 2;
     }
-    commands
+    (commands, case)
 }
 
 fn show(words: &[Bytes]) -> String {
@@ -102,20 +85,17 @@ fn show(words: &[Bytes]) -> String {
 #[ignore = "needs Redis 7.0, which scripts/setup installs"]
 fn random_commands_get_the_replies_of_redis() {
     let mut server = Server::start();
-    let commands = std::env::var("REDIS_COMMANDS").map_or(20_000, |count| count.parse().unwrap());
+    let commands = std::env::var("REDIS_COMMANDS").map_or(40_000, |count| count.parse().unwrap());
     let mut failures = Vec::new();
     for seed in 0..u64::div_ceil(commands, RUN) {
         let mut generator = Generator::new(seed);
-        let (mut commands, protocol) = (generator.commands(RUN as usize), 2 + seed % 2);
-        commands.extend(commands::final_reads());
-        if first_difference(&mut server, protocol, &commands).is_none() {
+        let (commands, protocol) = (generator.commands(RUN as usize), 2 + seed % 2);
+        let Some((last, case)) = first_difference(&mut server, protocol, &commands) else {
             continue;
-        }
-        let commands = shorten(&mut server, protocol, commands);
+        };
+        let (commands, case) = shorten(&mut server, protocol, commands[..=last].to_vec(), case);
         let shown: Vec<String> = commands.iter().map(|words| show(words)).collect();
-        let difference = first_difference(&mut server, protocol, &commands);
-        let (_, Case { ours, theirs, .. }) =
-            difference.expect("only clocks differ between two runs");
+        let Case { ours, theirs, .. } = *case;
         failures.push(format!("{}\n ours: {ours:?}\nredis: {theirs:?}\n", shown.join("\n")));
         if failures.len() == FAILURES_MAX {
             break;

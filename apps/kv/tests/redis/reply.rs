@@ -56,6 +56,33 @@ impl Reply {
                 replies.sort();
                 Reply::Array(replies)
             }
+            Reply::Other('~', members) => {
+                let mut members = members.clone();
+                members.sort();
+                Reply::Other('~', members)
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// The elements of a list or a set. A single string counts as one element.
+    pub fn elements(&self) -> &[Reply] {
+        match self {
+            Reply::Array(elements) | Reply::Other('~', elements) => elements,
+            Reply::Bulk(_) => std::slice::from_ref(self),
+            _ => &[],
+        }
+    }
+
+    /// The reply without the contents of its strings and scores.
+    pub fn shape(&self) -> Reply {
+        match self {
+            Reply::Bulk(_) => Reply::Bulk(Vec::new()),
+            Reply::Other(',', _) => Reply::Other(',', Vec::new()),
+            Reply::Other(kind, parts) => {
+                Reply::Other(*kind, parts.iter().map(Reply::shape).collect())
+            }
+            Reply::Array(parts) => Reply::Array(parts.iter().map(Reply::shape).collect()),
             other => other.clone(),
         }
     }

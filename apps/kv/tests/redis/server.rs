@@ -1,36 +1,39 @@
 //! Redis itself, on a Unix socket in a temporary folder.
 
-use std::io::{BufReader, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::peer::Peer;
+use crate::peer::{CONNECTIONS, Peer};
 use crate::reply::Reply;
 
 /// Programs that are a Redis server if they are called `redis-server`. Debian's package `redis-server` only
 /// contains a link to the second one.
 const PROGRAMS: [&str; 2] = ["redis-server", "redis-check-rdb"];
 const VERSION: &str = "v=7.0.";
+const SOCKET: &str = "socket";
 const START_TRIES: u32 = 500;
 
 /// A process with a folder of its own. It stops when it is dropped.
 struct Process {
     child: Child,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
-/// A running Redis server, and two connections to it.
+/// A running Redis server, and the connections to it.
 pub struct Server {
-    _process: Process,
-    streams: [BufReader<UnixStream>; 2],
+    process: Process,
+    streams: [BufReader<UnixStream>; CONNECTIONS],
 }
 
 fn redis(program: &str) -> Command {
     let mut command = Command::new(program);
-    command.arg0("redis-server").stdin(Stdio::null());
+    // `SORT … ALPHA` follows the locale.
+    command.arg0("redis-server").env("LC_ALL", "C").stdin(Stdio::null());
     command
 }
 
@@ -45,23 +48,31 @@ impl Server {
         let program = PROGRAMS.iter().find(|program| is_redis_7_0(program));
         let program = program.expect("scripts/setup has installed Redis 7.0");
         let folder = tempfile::tempdir().expect("there is a temporary folder");
-        let socket = folder.path().join("socket");
+        let socket = folder.path().join(SOCKET);
         let mut command = redis(program);
         command.args(["--port", "0", "--save", "", "--appendonly", "no"]);
         // Redis then keeps fields in the order of their creation, too.
-        command.args(["--hash-max-listpack-value", "1000"]);
+        command.args(["--hash-max-listpack-value", "1000", "--hash-max-listpack-entries", "10000"]);
         command.arg("--unixsocket").arg(&socket).arg("--dir").arg(folder.path());
         let child = command.stdout(Stdio::null()).spawn().expect("Redis starts");
-        let process = Process { child, _folder: folder };
+        let process = Process { child, folder };
         for _ in 0..START_TRIES {
-            if let Ok(stream) = UnixStream::connect(&socket) {
-                let second = UnixStream::connect(&socket).expect("Redis listens");
-                return Server { _process: process, streams: [stream, second].map(BufReader::new) };
+            if UnixStream::connect(&socket).is_ok() {
+                return Server { process, streams: std::array::from_fn(|_| connect(&socket)) };
             }
             thread::sleep(Duration::from_millis(20));
         }
         panic!("Redis does not listen on {}", socket.display());
     }
+
+    /// Replaces the connections, which may be blocked or have unread messages.
+    pub fn reconnect(&mut self) {
+        self.streams.fill_with(|| connect(&self.process.folder.path().join(SOCKET)));
+    }
+}
+
+fn connect(socket: &Path) -> BufReader<UnixStream> {
+    BufReader::new(UnixStream::connect(socket).expect("Redis listens"))
 }
 
 impl Peer for Server {
@@ -71,6 +82,14 @@ impl Peer for Server {
 
     fn receive(&mut self, connection: usize) -> Reply {
         Reply::read(&mut self.streams[connection])
+    }
+
+    fn has_reply(&mut self, connection: usize) -> bool {
+        let stream = &mut self.streams[connection];
+        stream.get_ref().set_nonblocking(true).expect("the socket is open");
+        let has_bytes = stream.fill_buf().is_ok();
+        stream.get_ref().set_nonblocking(false).expect("the socket is open");
+        has_bytes
     }
 }
 

@@ -5,23 +5,24 @@ use std::collections::VecDeque;
 use base::{Instant, LogIndex, NodeId, Term};
 use kv::Connection;
 use kv::command::Write;
-use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp, TYPES_VERSION};
+use kv::machine::{Order, PREFIX_BYTES, RequestId, Stamp};
 use kv::service::ClientId;
 use kv::testing::{Fixture, Output};
+use kvproto::APPLICATIONS_VERSION;
 use sessions::Config;
 
-use crate::peer::{Peer, SUBSCRIBER};
+use crate::peer::{CONNECTIONS, Peer, SUBSCRIBER};
 use crate::reply::Reply;
 use crate::server::unix_ms;
 
 /// The cluster's clock is this much ahead of the calendar. No reply may depend on that.
 const AHEAD_MS: u64 = 50_000_000;
 
-/// An empty store with two connections.
+/// An empty store with its connections.
 pub struct Store {
     service: Fixture,
     /// Each with the bytes that it has sent.
-    connections: [(Connection, VecDeque<u8>); 2],
+    connections: [(Connection, VecDeque<u8>); CONNECTIONS],
     started_ms: u64,
     /// What the subscriber has sent to become one.
     subscription: Vec<u8>,
@@ -33,7 +34,7 @@ impl Store {
         let mut service = Fixture::new(Config { id, epoch: 2 }, started_ms, now);
         service.handle_settings(
             LogIndex(1),
-            kv::machine::supported_settings(TYPES_VERSION, 16 << 20, 64 << 20),
+            kv::machine::supported_settings(APPLICATIONS_VERSION, 16 << 20, 64 << 20),
             now,
         );
         let order =
@@ -46,7 +47,9 @@ impl Store {
         let address = "10.0.2.2:40000".parse().unwrap();
         let open =
             |id| (Connection::open(ClientId(id), address, &mut service, now), VecDeque::new());
-        Store { connections: [1, 2].map(open), service, started_ms, subscription: Vec::new() }
+        // The subscriber has the highest number, because it gets the next one when it connects again.
+        let connections = [1, 5, 2, 3, 4].map(open);
+        Store { connections, service, started_ms, subscription: Vec::new() }
     }
 
     /// Unlike Redis, the store tells of `FLUSHALL` by ending the connection. Other messages must be equal.
@@ -56,7 +59,7 @@ impl Store {
             std::mem::replace(&mut self.connections[SUBSCRIBER], (new, VecDeque::new()));
         old.close(&mut self.service, now);
         let error = sent.split_off(sent.iter().rposition(|byte| *byte == b'-').unwrap());
-        assert!(Vec::from(error).starts_with(b"-ERR disconnected: FLUSHALL"));
+        assert!(Vec::from(error).starts_with(b"-ERR disconnected: FLUSH"));
         for line in std::mem::take(&mut self.subscription).split_inclusive(|byte| *byte == b'\n') {
             self.send(SUBSCRIBER, line);
         }
@@ -106,5 +109,9 @@ impl Peer for Store {
 
     fn receive(&mut self, connection: usize) -> Reply {
         Reply::read(&mut self.connections[connection].1)
+    }
+
+    fn has_reply(&mut self, connection: usize) -> bool {
+        !self.connections[connection].1.is_empty()
     }
 }
