@@ -4,6 +4,7 @@ use simkit::{FrameEvent, counters};
 
 use crate::etcd::EtcdEvent;
 use crate::mesh::MeshEvent;
+use crate::queues::QueueEvent;
 
 /// How often each kind of event occurred.
 pub type Counts = simkit::Counts<Kind>;
@@ -214,6 +215,8 @@ counters! {
         StreamsCut,
         /// What happens in runs with etcd clients.
         Etcd(EtcdEvent) in EtcdEvent::all(),
+        /// What happens in runs with a job queue.
+        Queues(QueueEvent) in QueueEvent::all(),
         /// Changes to the mesh, and requests through it.
         Mesh(MeshEvent) in MeshEvent::all(),
     }

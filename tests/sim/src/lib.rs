@@ -15,9 +15,9 @@
 //!
 //! In a [`scenario`], a text file takes the place of the random faults.
 //!
-//! Some runs also have [`containers`], [`etcd`] clients, or traffic through the [`mesh`]. The ledger's
-//! consensus also has a simulator of its own, with Byzantine replicas: [`byzantine`]. So have the
-//! [`disasters`] that leave a cluster without a majority, and the recovery from them.
+//! Some runs also have [`containers`], [`etcd`] clients, job [`queues`], or traffic through the [`mesh`].
+//! The ledger's consensus also has a simulator of its own, with Byzantine replicas: [`byzantine`]. So have
+//! the [`disasters`] that leave a cluster without a majority, and the recovery from them.
 //!
 //! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
@@ -39,6 +39,7 @@ pub mod local_clock;
 pub mod machine;
 pub mod mesh;
 pub mod plan;
+pub mod queues;
 pub mod report;
 pub mod reproduce;
 pub mod runner;

@@ -26,6 +26,7 @@ use callers::{Caller, Role};
 use listeners::{Subscriber, Waiter};
 use oracle::Oracle;
 use watchers::Watcher;
+pub(crate) use wire::Link;
 
 /// It takes several entries to put so many keys in order.
 const OLD_KEYS: usize = 600;
@@ -101,17 +102,17 @@ impl Context<'_> {
         self.counts.increment(Kind::Etcd(event));
     }
 
-    fn machine(&self, id: NodeId) -> &Machine {
+    pub(crate) fn machine(&self, id: NodeId) -> &Machine {
         &self.machines[usize::from(id.get()) - 1]
     }
 
     /// True once in about so many calls of the first phase.
-    fn sometimes(&mut self, calls: u64) -> bool {
+    pub(crate) fn sometimes(&mut self, calls: u64) -> bool {
         self.is_busy && self.prng.chance(1, calls)
     }
 
     /// A random time that is at most this far away.
-    fn within_ms(&mut self, most: u64) -> Instant {
+    pub(crate) fn within_ms(&mut self, most: u64) -> Instant {
         self.time.now + Duration::from_millis(self.prng.below(most))
     }
 }

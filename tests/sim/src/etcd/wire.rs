@@ -57,12 +57,12 @@ pub(super) fn pairs(message: &Message<'_>, field: u8) -> Vec<Pair> {
 }
 
 /// A TCP connection.
-pub(super) struct Link {
-    pub(super) node: NodeId,
+pub(crate) struct Link {
+    pub(crate) node: NodeId,
     boot: u64,
     pub(super) connection: ConnectionId,
-    pub(super) unsent: Vec<u8>,
-    pub(super) received: Vec<u8>,
+    pub(crate) unsent: Vec<u8>,
+    pub(crate) received: Vec<u8>,
 }
 
 /// An HTTP response.
@@ -75,19 +75,24 @@ pub(super) struct Page {
 
 impl Link {
     /// Connects to a random node, if that is ready.
-    pub(super) fn open(port: u16, context: &mut Context<'_>) -> Option<Link> {
+    pub(crate) fn open(port: u16, context: &mut Context<'_>) -> Option<Link> {
         let machine = &context.machines[context.prng.below(context.machines.len() as u64) as usize];
-        machine.is_ready().then(|| Link {
-            node: machine.id,
-            boot: machine.boot,
-            connection: context.host.connect(machine.id, port),
+        machine.is_ready().then(|| Link::to(machine.id, port, context))
+    }
+
+    /// Connects to this node.
+    pub(crate) fn to(node: NodeId, port: u16, context: &mut Context<'_>) -> Link {
+        Link {
+            node,
+            boot: context.machine(node).boot,
+            connection: context.host.connect(node, port),
             unsent: Vec::new(),
             received: Vec::new(),
-        })
+        }
     }
 
     /// Returns whether more may come. A client with keep-alives would learn of a crash too, only later.
-    pub(super) fn transfer(&mut self, context: &mut Context<'_>) -> bool {
+    pub(crate) fn transfer(&mut self, context: &mut Context<'_>) -> bool {
         self.unsent.drain(..context.host.stack.send(self.connection, &self.unsent));
         context.host.receive(self.connection, &mut self.received);
         let stack = &context.host.stack;
@@ -95,7 +100,7 @@ impl Link {
         !stack.has_peer_closed(self.connection) && machine.is_on() && machine.boot == self.boot
     }
 
-    pub(super) fn close(self, context: &mut Context<'_>) {
+    pub(crate) fn close(self, context: &mut Context<'_>) {
         context.host.stack.abort(self.connection);
     }
 

@@ -1,4 +1,4 @@
-//! The runs with etcd clients.
+//! The runs with etcd clients, and those with a job queue.
 
 use base::{Duration, Prng};
 
@@ -8,6 +8,8 @@ use super::{Fault, Plan, Profile, Target, containers};
 const CLIENTS_EVERY: u64 = 40;
 /// One run in this many has the profile `etcd`. Each such run takes as long as several others.
 const PROFILE_EVERY: u64 = 200;
+/// One run in this many has a job queue. All runs with etcd clients are among them.
+const QUEUES_EVERY: u64 = 10;
 const REMAINDER: u64 = 73;
 
 pub(super) fn is_drawn(seed: u64) -> bool {
@@ -18,7 +20,16 @@ pub(super) fn has_clients(seed: u64) -> bool {
     seed % CLIENTS_EVERY == REMAINDER % CLIENTS_EVERY
 }
 
+pub(super) fn has_queues(seed: u64) -> bool {
+    seed % QUEUES_EVERY == REMAINDER % QUEUES_EVERY
+}
+
 impl Profile {
+    /// Whether the clients of a job queue can be added.
+    pub fn allows_queues(self) -> bool {
+        self == Profile::Etcd || self.allows_etcd()
+    }
+
     /// Whether etcd clients can be added. Their oracle cannot follow a cluster into a restored one.
     pub fn allows_etcd(self) -> bool {
         use Profile::{Backups, Etcd, Large, Mesh, Operators, Overload};

@@ -71,6 +71,8 @@ pub struct Plan {
     pub has_locks: bool,
     /// Whether there are [etcd clients](crate::etcd), and Redis clients use scripts and a hash.
     pub has_etcd: bool,
+    /// Whether there are [clients of a job queue](crate::queues).
+    pub has_queues: bool,
     /// If users run containers: after one in how many of its slices a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
     /// Whether machines may start with shards, which then get the requests to the mesh.
@@ -132,6 +134,7 @@ impl Plan {
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
         plan.has_etcd |= !is_given && profile.allows_etcd() && etcd::has_clients(seed);
+        plan.has_queues = !is_given && profile.allows_queues() && etcd::has_queues(seed);
         plan.has_shards = matches!(profile, Profile::Mesh | Profile::Containers)
             && Prng::new(seed.rotate_left(16)).chance(1, 2);
         if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
@@ -199,6 +202,7 @@ impl Plan {
             first_start_with_key: None,
             has_locks: false,
             has_etcd: false,
+            has_queues: false,
             restores_every: None,
             has_shards: false,
             load: None,
@@ -220,9 +224,14 @@ impl Plan {
         ]);
     }
 
-    /// Whether the nodes have a second network interface, for users of containers, the mesh or etcd's API.
+    /// Whether the nodes have a second network interface, for users of containers, the mesh or the ports.
     pub fn has_outside(&self) -> bool {
-        self.restores_every.is_some() || self.profile == Profile::Mesh || self.has_etcd
+        self.restores_every.is_some() || self.profile == Profile::Mesh || self.has_port_clients()
+    }
+
+    /// Whether some clients connect to the nodes' ports for etcd's API or for Redis.
+    pub fn has_port_clients(&self) -> bool {
+        self.has_etcd || self.has_queues
     }
 
     /// Whether only load or distance make it hard, so that no request may fail and the leader must stay.

@@ -4,22 +4,17 @@ use base::{Duration, NodeId};
 
 use super::World;
 use super::time::words;
-use crate::etcd::{Context, Workload};
+use crate::etcd::Workload;
 
 /// In a cluster that has recovered, all leases must end and all events must arrive within this time.
 const DELIVERY: Duration = Duration::from_secs(3);
 
 impl World {
     pub(super) fn serve_etcd(&mut self) {
-        let time = self.reading();
-        let is_busy = self.are_clients_busy;
-        let World { etcd: Some(etcd), machines, clients, prng, counts, trace, .. } = self else {
-            return;
-        };
-        let host = self.users.as_mut().map(|users| &mut users.host).or(self.etcd_host.as_mut());
-        let host = host.expect("the clients have a machine");
-        host.stack.poll(time.now);
-        etcd.advance(&mut Context { host, machines, clients, prng, counts, trace, time, is_busy });
+        let Some(mut etcd) = self.etcd.take() else { return };
+        etcd.advance(&mut self.context());
+        let (time, is_busy) = (self.reading(), self.are_clients_busy);
+        let (etcd, machines, prng) = (self.etcd.insert(etcd), &self.machines, &mut self.prng);
         let leaders = machines.iter().filter(|it| is_busy && it.is_leader() && it.is_ready());
         let Some(leader) = leaders.max_by_key(|it| it.raft().map(raft::RaftNode::term)) else {
             return;

@@ -14,6 +14,7 @@ mod mesh;
 mod operators;
 mod outside;
 mod processor;
+mod queues;
 mod recovery;
 mod script;
 mod shards;
@@ -110,8 +111,10 @@ pub struct World {
     mesh: Option<Workload>,
     /// The etcd clients, if the plan has any.
     etcd: Option<crate::etcd::Workload>,
-    /// The machine of the etcd clients, unless they share that of the users of containers.
-    etcd_host: Option<Host>,
+    /// The clients of a job queue, if the plan has any.
+    queues: Option<crate::queues::Workload>,
+    /// The machine of both kinds of clients, unless they share that of the users of containers.
+    clients_host: Option<Host>,
     /// The backup that is being taken, or waits to be restored.
     backup: Option<backups::Job>,
     /// The files of the ledgers of earlier clusters, with their keys.
@@ -178,7 +181,8 @@ impl World {
             streams: streams::Streams::default(),
             mesh: (plan.profile == Profile::Mesh).then(|| Workload::new(prng.fork())),
             etcd: plan.has_etcd.then(|| crate::etcd::Workload::new(&plan, bug, &mut prng)),
-            etcd_host: (plan.has_etcd && plan.restores_every.is_none())
+            queues: plan.has_queues.then(Default::default),
+            clients_host: (plan.has_port_clients() && plan.restores_every.is_none())
                 .then(|| Host::new(seed, Vec::new())),
             backup: None,
             earlier_ledgers: Vec::new(),
@@ -217,7 +221,7 @@ impl World {
         if world.plan.has_shards {
             world.host().join_cluster_network(seed);
         }
-        if world.plan.has_etcd {
+        if world.plan.has_port_clients() {
             world.host().introduce_nodes();
         }
         world.ids().for_each(|id| world.start(id));

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::World;
 use super::event::Event;
+use crate::etcd::Context;
 use crate::http::{Host, Request, Response};
 
 /// How often the users' machine works.
@@ -20,7 +21,16 @@ impl World {
     pub(super) fn host(&mut self) -> &mut Host {
         let (mesh, users) =
             (self.mesh.as_mut().map(|it| &mut it.host), self.users.as_mut().map(|it| &mut it.host));
-        mesh.or(users).or(self.etcd_host.as_mut()).expect("the plan has users")
+        mesh.or(users).or(self.clients_host.as_mut()).expect("the plan has users")
+    }
+
+    /// What the clients of the nodes' ports use.
+    pub(super) fn context(&mut self) -> Context<'_> {
+        let (time, is_busy) = (self.reading(), self.are_clients_busy);
+        let World { users, clients_host, machines, clients, prng, counts, trace, .. } = self;
+        let host = users.as_mut().map(|users| &mut users.host).or(clients_host.as_mut());
+        let host = host.expect("the clients have a machine");
+        Context { host, machines, clients, prng, counts, trace, time, is_busy }
     }
 
     /// Lets the users work, and sends their frames.
@@ -35,7 +45,11 @@ impl World {
             self.users().advance(id, are_busy, now);
             self.serve_streams(id.filter(|_| are_busy));
         }
+        if self.plan.has_port_clients() {
+            self.host().stack.poll(now);
+        }
         self.serve_etcd();
+        self.serve_queues();
         for frame in self.host().flush(now) {
             let is_for = |id: &NodeId| {
                 frame[0] == 0xff

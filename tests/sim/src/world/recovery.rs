@@ -104,6 +104,7 @@ impl World {
         let asked = self.now;
         self.outlast_locks();
         self.check_etcd();
+        self.check_queues();
         let start = start + self.now.since(asked);
         self.run_while(AGREEMENT, |world| !world.is_agreed());
         assert!(self.is_agreed(), "liveness: no agreement: {:?}", self.states());

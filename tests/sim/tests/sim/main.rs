@@ -19,6 +19,7 @@ mod mesh_nodes;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod overload;
+mod queues;
 mod runs;
 mod scenario_files;
 mod scenarios;
