@@ -7,9 +7,9 @@ use hostkit::{clock, interrupt, script};
 use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
-    Arguments, bft, clients, cluster, compare, conditions, console, containers, core, counts,
-    defaults, etcd, hosts, instructions, machines, mesh, migrate, native, overload, package, raft,
-    sched, security, setting, sim, sizes, soak, speed, tracing, upgrade, wasm,
+    Arguments, bft, clients, cluster, collections, compare, conditions, console, containers, core,
+    counts, defaults, etcd, hosts, instructions, machines, mesh, migrate, native, overload,
+    package, raft, sched, security, setting, sim, sizes, soak, speed, tracing, upgrade, wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.
@@ -44,6 +44,7 @@ impl Benchmark {
         let (kind, measure): (Kind, Measure) = match name {
             "compare" => (Clusters, compare::measure),
             "counts" => (Clusters, counts::measure),
+            "collections" => (Clusters, collections::measure),
             "defaults" => (Clusters, defaults::measure),
             "native" => (Clusters, native::measure),
             "overload" => (Clusters, overload::measure),
@@ -114,6 +115,7 @@ impl Benchmark {
 
 fn check_options(name: &str, args: &Arguments) -> Result<()> {
     let with_image = [
+        "collections",
         "compare",
         "conditions",
         "console",

@@ -28,7 +28,7 @@ const FILE: &str = "tests/bench/counts.toml";
 /// A count may be this much above its entry.
 const TOLERANCE: f64 = 1.05;
 /// Small requests in a group. They fit one packet, so the node gets them at once.
-const GROUP: usize = 16;
+pub(super) const GROUP: usize = 16;
 /// A boot ends this long after all nodes know their leader.
 const SETTLING: Duration = Duration::from_secs(1);
 const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,15 +37,22 @@ const IDLE_WINDOW: Duration = Duration::from_secs(2);
 
 /// How the groups of one kind of request are counted.
 #[derive(Clone, Copy)]
-struct Method {
+pub(super) struct Method {
     /// How long the nodes go on working after the reply.
     rest: Duration,
     /// The percentile of all groups that differs least from run to run.
     percent: f64,
 }
 
+impl Method {
+    /// The count that stands for those of all groups.
+    pub(super) fn typical(self, counts: &[f64]) -> f64 {
+        percentile(counts, self.percent)
+    }
+}
+
 /// A follower gets a write up to 25 ms later. A few writes are cheaper, because they share a heartbeat.
-const WRITE: Method = Method { rest: Duration::from_millis(32), percent: 25.0 };
+pub(super) const WRITE: Method = Method { rest: Duration::from_millis(32), percent: 25.0 };
 /// Whatever else happens only adds to a read.
 const READ: Method = Method { rest: Duration::from_millis(4), percent: 5.0 };
 
@@ -142,16 +149,23 @@ impl Meter {
     fn per_group(
         &mut self,
         groups: usize,
-        Method { rest, percent }: Method,
+        method: Method,
         mut send: impl FnMut() -> Result<()>,
     ) -> Result<f64> {
-        let count = |_| {
-            let before = self.read()?;
-            send()?;
-            wait::sleep(rest)?;
-            Ok(self.read()? - before)
-        };
-        Ok(percentile(&(0..groups).map(count).collect::<Result<Vec<_>>>()?, percent))
+        let counts = (0..groups).map(|_| self.count(method, &mut send));
+        Ok(method.typical(&counts.collect::<Result<Vec<_>>>()?))
+    }
+
+    /// The instructions for one group.
+    pub(super) fn count(
+        &mut self,
+        method: Method,
+        send: impl FnOnce() -> Result<()>,
+    ) -> Result<f64> {
+        let before = self.read()?;
+        send()?;
+        wait::sleep(method.rest)?;
+        Ok(self.read()? - before)
     }
 }
 
@@ -203,7 +217,7 @@ fn of_requests(meter: &mut Meter, groups: usize, backend: u16) -> Result<Vec<Cou
     Ok(counts)
 }
 
-fn call_all(client: &mut Client, requests: &[Request]) -> Result<()> {
+pub(super) fn call_all(client: &mut Client, requests: &[Request]) -> Result<()> {
     ensure!(requests.iter().all(|request| client.begin(request)), "the connection is busy");
     while client.pending() > 0 {
         let replies = client.exchange()?.context("no response in time")?;

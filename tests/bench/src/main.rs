@@ -6,6 +6,7 @@ mod catalogue;
 mod checkout;
 mod clients;
 mod cluster;
+mod collections;
 mod compare;
 mod conditions;
 mod console;
