@@ -8,7 +8,7 @@ use harness::leftovers;
 
 use super::client::Place::Local;
 use super::parts::Operation;
-use super::{Expected, SNAPSHOTS, World};
+use super::{Expected, Release, SNAPSHOTS, World};
 use crate::suite::hypervisors::lone::IMAGE;
 use crate::suite::require_file;
 
@@ -17,7 +17,7 @@ const LAST_RELEASE: &str = "target/peers/coterie-c5d094d";
 /// The operations that read and write all of the data.
 pub fn briefly(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--append", SNAPSHOTS])?;
-    let mut expected = Expected::fill(world, Local(&cluster))?;
+    let mut expected = Expected::fill(world, Local(&cluster), Release::Current)?;
     transfer_snapshot(&cluster, &mut expected)?;
     lose_power(&cluster, &mut expected)?;
     restore(world, &cluster, &mut expected).map(drop)
@@ -27,7 +27,7 @@ pub fn briefly(world: &mut World) -> Result<()> {
 pub fn on_this_host(world: &mut World) -> Result<()> {
     require_file(LAST_RELEASE, "the released image: scripts/peers/release 0.3.0")?;
     let cluster = world.boot(&["--append", SNAPSHOTS, "--image", LAST_RELEASE])?;
-    let mut expected = Expected::fill(world, Local(&cluster))?;
+    let mut expected = Expected::fill(world, Local(&cluster), Release::Last)?;
     let steps: [(Operation, &[&str]); 10] = [
         (Operation::HeldUpgrade, &["upgrade", "--hold", "--image", IMAGE]),
         (Operation::Rollback, &["upgrade", "--rollback"]),

@@ -4,6 +4,7 @@
 //! changed, so that the next operation finds some of each in the snapshot, and some in the log.
 
 mod client;
+mod collections;
 mod local;
 mod parts;
 mod remote;
@@ -33,22 +34,30 @@ const MISSED_WRITE_BYTES: usize = 4_000;
 /// A container may have to wait for the lease of its previous node.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
+/// The release whose formats a cluster uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Release {
+    Last,
+    Current,
+}
+
 /// What the cluster must show.
 struct Expected {
     /// For the files of clients.
     folder: PathBuf,
     /// How often the parts have been changed.
     round: u32,
+    release: Release,
     views: BTreeMap<&'static str, Value>,
 }
 
 impl Expected {
     /// Puts all kinds of data into a new cluster.
-    fn fill(world: &World, place: Place<'_>) -> Result<Expected> {
+    fn fill(world: &World, place: Place<'_>, release: Release) -> Result<Expected> {
         require_guests()?;
         let folder = std::path::absolute(world.folder.join("clients"))?;
         fs::create_dir_all(&folder)?;
-        let mut expected = Expected { folder, round: 0, views: BTreeMap::new() };
+        let mut expected = Expected { folder, round: 0, release, views: BTreeMap::new() };
         place.on_client(|| {
             let mut client = Client::new(place, &expected.folder, place.nodes()?[0], 0)?;
             services::create(&mut client)?;
@@ -64,17 +73,25 @@ impl Expected {
             let nodes = place.nodes()?;
             for &node in &nodes {
                 let mut client = Client::new(place, &self.folder, node, self.round)?;
-                for part in parts::all() {
+                for part in self.parts() {
                     let compared = self.compare(&part, &mut client, operation);
                     compared.with_context(|| format!("{} at node {node}", part.name))?;
                 }
             }
             self.round += 1;
+            if operation == Operation::Upgrade {
+                self.release = Release::Current;
+            }
             // The nodes take turns, so that followers get changes too.
             let node = nodes[self.round as usize % nodes.len()];
             self.change(&mut Client::new(place, &self.folder, node, self.round)?)
         };
         place.on_client(check).with_context(|| format!("after {operation:?}"))
+    }
+
+    /// The parts that the cluster can have.
+    fn parts(&self) -> Vec<Part> {
+        parts::all().filter(|part| !part.is_new || self.release == Release::Current).collect()
     }
 
     fn compare(&self, part: &Part, client: &mut Client<'_>, operation: Operation) -> Result<()> {
@@ -84,10 +101,10 @@ impl Expected {
     }
 
     fn change(&mut self, client: &mut Client<'_>) -> Result<()> {
-        for part in parts::all() {
+        for part in self.parts() {
             (part.change)(client).with_context(|| format!("changing {}", part.name))?;
         }
-        for part in parts::all() {
+        for part in self.parts() {
             let view = read(&part, client).with_context(|| format!("reading {}", part.name))?;
             let before = self.views.insert(part.name, view.clone());
             // Otherwise the comparison of this part would prove nothing.

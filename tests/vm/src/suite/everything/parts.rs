@@ -7,7 +7,7 @@ use keyspace::Kind;
 use serde_json::Value;
 
 use super::client::Client;
-use super::{services, store};
+use super::{collections, services, store};
 
 /// What has happened to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +40,8 @@ pub struct Part {
     pub holds: Holds,
     /// Whether only operations change it.
     pub is_constant: bool,
+    /// Whether the last release lacks it.
+    pub is_new: bool,
 }
 
 impl Part {
@@ -49,19 +51,31 @@ impl Part {
         change: fn(&mut Client<'_>) -> Result<()>,
         read: fn(&mut Client<'_>) -> Result<Value>,
     ) -> Part {
-        Part { name, change, read, holds: |before, after, _| before == after, is_constant: false }
+        Part {
+            name,
+            change,
+            read,
+            holds: |before, after, _| before == after,
+            is_constant: false,
+            is_new: false,
+        }
     }
 }
 
 pub fn all() -> impl Iterator<Item = Part> {
     let of_kind = |kind| match kind {
         Kind::String => store::STRINGS,
-        Kind::Hash => store::HASHES,
-        Kind::SortedSet => store::SORTED_SETS,
-        Kind::List | Kind::Set => store::LISTS,
+        Kind::Hash => collections::HASHES,
+        Kind::SortedSet => collections::SORTED_SETS,
+        Kind::List => collections::LISTS,
+        Kind::Set => collections::SETS,
         Kind::Lease => store::LEASES,
     };
-    (0..).map_while(Kind::of).map(of_kind).chain(store::OTHERS).chain(services::ALL)
+    let kinds = (0..).map_while(Kind::of).map(of_kind);
+    kinds
+        .chain([collections::QUEUES, collections::DATABASES])
+        .chain(store::OTHERS)
+        .chain(services::ALL)
 }
 
 #[cfg(test)]

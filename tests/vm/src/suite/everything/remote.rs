@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::client::Place::Remote;
 use super::parts::Operation;
-use super::{Expected, SNAPSHOTS, World};
+use super::{Expected, Release, SNAPSHOTS, World};
 use crate::suite::NODES;
 use crate::suite::hypervisors::lone::IMAGE;
 use crate::suite::hypervisors::routed::{found_with, start};
@@ -17,7 +17,7 @@ use crate::suite::hypervisors::site::Site;
 pub fn elsewhere(world: &mut World) -> Result<()> {
     let mut site = found_with(world, &["--open", "--append", SNAPSHOTS])?;
     trust(&site)?;
-    let mut expected = Expected::fill(world, Remote(&site))?;
+    let mut expected = Expected::fill(world, Remote(&site), Release::Current)?;
     transfer_snapshot(&mut site, &mut expected)?;
 
     site.guests.clear();

@@ -1,4 +1,4 @@
-//! The parts that are in the store: every kind of value, etcd's revisions, scripts and settings.
+//! The parts that are in the store: strings, etcd's leases and revisions, scripts and settings.
 
 use anyhow::{Context, Result};
 use base64ct::{Base64, Encoding};
@@ -8,20 +8,10 @@ use super::client::Client;
 use super::parts::{Operation, Part};
 
 /// Longer than the test, in seconds.
-const TTL: u64 = 100_000;
-const BINARY_KEY: &[u8] = b"binary \0\xff\r\n";
+pub const TTL: u64 = 100_000;
+pub const BINARY_KEY: &[u8] = b"binary \0\xff\r\n";
 
 pub const STRINGS: Part = Part::new("strings", change_strings, read_strings);
-pub const HASHES: Part = Part::new("hashes", change_hashes, |client| {
-    Ok(json!([collection(client, "hash", "HGETALL hash")?, client.redis("HGETALL coterie:ready")?]))
-});
-pub const SORTED_SETS: Part = Part::new("sorted sets", change_sorted_set, |client| {
-    collection(client, "scores", "ZRANGE scores 0 -1 WITHSCORES")
-});
-pub const LISTS: Part = Part::new("lists", change_list, |client| {
-    let places = 0..=2 * (client.round + 1);
-    places.map(|place| collection(client, "list", &format!("LINDEX list {place}"))).collect()
-});
 pub const LEASES: Part = Part::new("leases", grant_lease, read_leases);
 pub const OTHERS: [Part; 4] = [
     Part::new("revisions", put_twice, |client| Ok(range(client, "etcd/")?["kvs"].take())),
@@ -59,39 +49,13 @@ fn read_strings(client: &mut Client<'_>) -> Result<Value> {
     Ok(json!([keys, client.query(&redis::Cmd::get(BINARY_KEY))?, expiry, values]))
 }
 
-fn expires(client: &mut Client<'_>, key: &str) -> Result<bool> {
+/// Whether a key has nearly all of [`TTL`] left.
+pub fn expires(client: &mut Client<'_>, key: &str) -> Result<bool> {
     Ok(has_most_left(client.redis(&format!("TTL {key}"))?.as_u64()))
 }
 
 fn has_most_left(seconds: Option<u64>) -> bool {
     seconds.is_some_and(|seconds| (TTL - 3_600..=TTL).contains(&seconds))
-}
-
-/// The type of a key, whether it expires, and the reply to a command.
-fn collection(client: &mut Client<'_>, key: &str, command: &str) -> Result<Value> {
-    Ok(json!([
-        client.redis(&format!("TYPE {key}"))?,
-        expires(client, key)?,
-        client.redis(command)?
-    ]))
-}
-
-fn change_hashes(client: &mut Client<'_>) -> Result<()> {
-    let round = client.round;
-    client.query(redis::cmd("HSET").arg("hash").arg(round).arg(BINARY_KEY).arg("").arg(round))?;
-    client.redis(&format!("EXPIRE hash {TTL}"))?;
-    // `coterie` reads this key to find out whether a node serves.
-    client.redis("HINCRBY coterie:ready rounds 1").map(drop)
-}
-
-fn change_sorted_set(client: &mut Client<'_>) -> Result<()> {
-    let round = client.round;
-    client.redis(&format!("ZADD scores -{round}.25 m{round} inf top 1e-300 tiny")).map(drop)
-}
-
-fn change_list(client: &mut Client<'_>) -> Result<()> {
-    let round = client.round;
-    client.redis(&format!("LPUSH list a{round} b{round}")).map(drop)
 }
 
 fn encoded(text: &str) -> String {
