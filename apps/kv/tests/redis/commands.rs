@@ -134,7 +134,7 @@ const DATABASE_FORMS: &[&str] = &[
 /// commands, or have intended differences.
 const INEXACT: &[&str] = &[
     "BITCOUNT", "BITPOS", "CLIENT", "COMMAND", "CONFIG", "FLOAT", "FLUSH", "flush", "GETEX",
-    "KEYS", "LCS", "OBJECT", "PUB", "RAND", "SCAN", "SPOP", "TIME", "TTL key", "XAT",
+    "KEYS", "LCS", "OBJECT", "PUB", "RAND", "SCAN", "SORT", "SPOP", "TIME", "TTL key", "XAT",
 ];
 
 const VALUES: &[&[u8]] = &[

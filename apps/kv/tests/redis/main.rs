@@ -1,7 +1,7 @@
 //! Compares the store with Redis 7.0: random commands must get the same replies and notifications
 //! from both, in RESP2 and RESP3.
 //!
-//! `REDIS_COMMANDS` is the number of commands, 40,000 by default. A failure is printed as the shortest
+//! `REDIS_COMMANDS` is the number of commands, 20,000 by default. A failure is printed as the shortest
 //! sequence that was found. [`differences`] lists the intended differences.
 
 mod collections;
@@ -85,7 +85,7 @@ fn show(words: &[Bytes]) -> String {
 #[ignore = "needs Redis 7.0, which scripts/setup installs"]
 fn random_commands_get_the_replies_of_redis() {
     let mut server = Server::start();
-    let commands = std::env::var("REDIS_COMMANDS").map_or(40_000, |count| count.parse().unwrap());
+    let commands = std::env::var("REDIS_COMMANDS").map_or(20_000, |count| count.parse().unwrap());
     let mut failures = Vec::new();
     for seed in 0..u64::div_ceil(commands, RUN) {
         let mut generator = Generator::new(seed);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::Words;
-use crate::differences::Case;
+use crate::differences::{Case, called};
 use crate::peer::{Peer, WAITERS};
 use crate::reply::Reply;
 use crate::server::Server;
@@ -45,6 +45,10 @@ impl Pair<'_> {
             self.begin_waiting(words);
             self.compare_messages(words)?;
             return self.compare_waiters();
+        }
+        if self.queued.is_none() && called(words)[0].starts_with(b"SORT") {
+            // Redis 7.0 refuses all numbers if the last score that it has parsed was out of range.
+            self.server.execute(&crate::commands::words("ZADD nothing XX 1.5 a"));
         }
         let ours = unordered::execute(&mut self.store, words);
         let case =
@@ -89,10 +93,11 @@ impl Pair<'_> {
     }
 
     /// After an intended difference, the values and the messages may differ as well. From here on, they must
-    /// not.
+    /// not. The read also makes Redis remove a key that has expired.
     fn make_equal(&mut self, case: &Case, are_replies_same: bool) {
-        if let Some(key) = case.words.get(1).filter(|_| !are_replies_same)
+        if let Some(key) = case.words.get(1)
             && let Reply::Bulk(value) = self.server.execute(&["GET".into(), key.clone()])
+            && !are_replies_same
         {
             self.store.execute(&["SET".into(), key.clone(), value.into(), "KEEPTTL".into()]);
         }

@@ -52,6 +52,37 @@ impl Store {
         Store { connections, service, started_ms, subscription: Vec::new() }
     }
 
+    /// Commits all writes, and sends all replies. Returns the client that the service closes.
+    fn take_turn(&mut self, now: Instant) -> Option<ClientId> {
+        let (service, mut closed) = (&mut self.service, None);
+        while let Some(output) = service.poll_output(now) {
+            let applied = service.applied();
+            match output {
+                Output::Log(sessions::Output::Propose { payload, .. }) => {
+                    service.handle_applied(applied.next(), &payload.slice(PREFIX_BYTES..), now);
+                    service.check_invariants();
+                    while service.reclaim() {}
+                }
+                Output::Log(sessions::Output::ReadIndex { context }) => {
+                    service.handle_read_ready(context, applied, now)
+                }
+                Output::Service(kv::service::Output::Ready { .. })
+                | Output::Service(kv::service::Output::Broadcast { .. }) => {}
+                Output::Service(kv::service::Output::Close { client }) => closed = Some(client),
+                other => panic!("{other:?}"),
+            }
+        }
+        for (connection, sent) in &mut self.connections {
+            // Little room, so that replies are cut at all kinds of places.
+            while let bytes @ [_, ..] = connection.transmit(23, service, now) {
+                sent.extend(bytes);
+                let count = bytes.len();
+                connection.sent(count);
+            }
+        }
+        closed
+    }
+
     /// Unlike Redis, the store tells of `FLUSHALL` by ending the connection. Other messages must be equal.
     fn subscribe_again(&mut self, id: ClientId, now: Instant) {
         let new = Connection::open(id, "10.0.2.2:40001".parse().unwrap(), &mut self.service, now);
@@ -73,34 +104,13 @@ impl Peer for Store {
         if connection == SUBSCRIBER && !request.starts_with(b"PING") {
             self.subscription.extend(request);
         }
-        let (service, mut closed) = (&mut self.service, None);
-        assert_eq!(
-            service.receive(&mut self.connections[connection].0, request, now),
-            request.len()
-        );
-        while let Some(output) = service.poll_output(now) {
-            let applied = service.applied();
-            match output {
-                Output::Log(sessions::Output::Propose { payload, .. }) => {
-                    service.handle_applied(applied.next(), &payload.slice(PREFIX_BYTES..), now);
-                    service.check_invariants();
-                }
-                Output::Log(sessions::Output::ReadIndex { context }) => {
-                    service.handle_read_ready(context, applied, now)
-                }
-                Output::Service(kv::service::Output::Ready { .. })
-                | Output::Service(kv::service::Output::Broadcast { .. }) => {}
-                Output::Service(kv::service::Output::Close { client }) => closed = Some(client),
-                other => panic!("{other:?}"),
-            }
-        }
-        for (connection, sent) in &mut self.connections {
-            // Little room, so that replies are cut at all kinds of places.
-            while let bytes @ [_, ..] = connection.transmit(23, service, now) {
-                sent.extend(bytes);
-                let count = bytes.len();
-                connection.sent(count);
-            }
+        let taken = self.service.receive(&mut self.connections[connection].0, request, now);
+        assert_eq!(taken, request.len());
+        let mut closed = self.take_turn(now);
+        // The service pauses after costly commands.
+        while self.service.poll_timeout().is_some_and(|at| at <= now) {
+            self.service.handle_timeout(now);
+            closed = closed.or(self.take_turn(now));
         }
         if let Some(ClientId(id)) = closed {
             self.subscribe_again(ClientId(id + 1), now);
