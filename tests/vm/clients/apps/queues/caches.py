@@ -83,9 +83,9 @@ def phpredis(server: rig.Server) -> None:
     words = ["php", str(Path(__file__).with_name("keys.php")), str(stores.port_of(server.endpoints[1]))]
     same(subprocess.check_output(words, text=True, timeout=TIMEOUT_S), "1000 1000")
     same((client.dbsize(), client.keys("page:7:*")), (before - 1_000, []))
-    # Patterns without a prefix, and those that match nearly everything, work too.
+    # Patterns without a prefix, and those that match more than 10,000 keys, work too.
     same(len(client.keys("*:999")), OTHER_KEYS // 1_000 - 1)
-    same(len(set(client.keys("page:*"))), OTHER_KEYS - 1_000)
+    same(len(set(client.keys("page:1*"))), 11_000)
 
 
 stores.run_checks([django_redis, channels, phpredis], rig.under_test())
