@@ -11,8 +11,10 @@ use crate::transport::{Credentials, Encrypted};
 
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
-/// The largest value, with the framing of all its elements if it is a collection.
-const REPLY_MAX_BYTES: usize = 2 * limits::VALUE_MAX_BYTES;
+/// More than the longest string in a reply, and than the most elements of a collection.
+const LENGTH_MAX: usize = 4 * limits::VALUE_MAX_BYTES;
+/// More than the largest collection, with the framing of all its elements.
+const REPLY_MAX_BYTES: usize = 3 << 30;
 
 /// The start of the reply of a locked cluster to a client without TLS, after its code.
 pub const LOCKED_REPLY: &str = "this cluster is locked";
@@ -68,7 +70,7 @@ fn pipeline(
     commands.iter().map(|_| read_reply(&mut replies)).collect()
 }
 
-/// Reads a string, a nil, an array of these, or `WRONGTYPE`.
+/// Reads a string, a nil, an array of these, `OK`, or `WRONGTYPE`.
 fn read_reply(replies: &mut impl BufRead) -> anyhow::Result<Vec<u8>> {
     let mut reply = Vec::new();
     let mut values_left = 1;
@@ -78,7 +80,7 @@ fn read_reply(replies: &mut impl BufRead) -> anyhow::Result<Vec<u8>> {
         replies.by_ref().take(REPLY_LINE_MAX_BYTES).read_line(&mut line)?;
         reply.extend(line.bytes());
         let line = line.strip_suffix("\r\n").context("the node has closed the connection")?;
-        let room = REPLY_MAX_BYTES.saturating_sub(reply.len());
+        let room = REPLY_MAX_BYTES.saturating_sub(reply.len()).min(LENGTH_MAX);
         let length = |kind| line.strip_prefix(kind)?.parse::<usize>().ok().filter(|it| *it < room);
         if let Some(count) = length('*') {
             values_left += count;
@@ -86,7 +88,7 @@ fn read_reply(replies: &mut impl BufRead) -> anyhow::Result<Vec<u8>> {
             let start = reply.len();
             reply.resize(start + bytes + 2, 0);
             replies.read_exact(&mut reply[start..])?;
-        } else if line != "$-1" && !line.starts_with("-WRONGTYPE") {
+        } else if !matches!(line, "$-1" | "+OK") && !line.starts_with("-WRONGTYPE") {
             anyhow::bail!("{}", line.trim_start_matches('-'));
         }
     }
@@ -99,7 +101,10 @@ mod tests {
 
     #[test]
     fn replies_are_values_or_errors() {
+        let million = "*2000000\r\n".to_owned() + &"$1\r\na\r\n".repeat(2_000_000);
         let valid = [
+            &million,
+            "+OK\r\n",
             "$4\r\na\r\nb\r\n",
             "$-1\r\n",
             "$0\r\n\r\n",
