@@ -17,7 +17,7 @@ use crate::collections::{Usage, order};
 use crate::command::{Call, Command, Local, Read, Transaction, Write, find};
 use crate::resp::Reply;
 
-const _: () = assert!(crate::command::SCRIPT_MAX_BYTES <= Edition::Second.source().bytes);
+const _: () = assert!(crate::command::SCRIPT_MAX_BYTES == Edition::Second.source().bytes);
 
 /// The heap that scripts need: for the engine, and for the cache with a copy in a snapshot or in a restore.
 /// Their commands and replies take what those of any transaction may take: see [`Run::room_bytes`].
@@ -312,8 +312,11 @@ impl Run<'_> {
         if !spec.accepts(words.len()) {
             return Err(ARITY);
         }
-        let command = Command::parse_as(Some(spec), words);
-        let command = command.and_then(|it| if has_trees { Ok(it) } else { it.before_databases() });
+        let command = if has_trees {
+            Command::parse_as(Some(spec), words)
+        } else {
+            self.machine.parse(words)
+        };
         let command = command.map_err(|error| error.reply())?;
         if !is_for_scripts(&command) {
             return Err(NOT_ALLOWED);
@@ -381,7 +384,12 @@ impl Host for Run<'_> {
 
 /// The most steps that `SCRIPT LOAD` may take.
 fn load_steps(source: &[u8]) -> usize {
-    source.len().div_ceil(LOAD_PART_BYTES).max(1) * LOAD_PART_STEPS
+    load_parts(source) * LOAD_PART_STEPS
+}
+
+/// How often `SCRIPT LOAD` may take [`LOAD_PART_STEPS`].
+pub(super) fn load_parts(source: &[u8]) -> usize {
+    source.len().div_ceil(LOAD_PART_BYTES).max(1)
 }
 
 fn has_effect(command: &Command) -> bool {

@@ -9,8 +9,11 @@ use bytes::Bytes;
 use keyspace::ENTRY_CELLS_MAX;
 
 use super::answer::Answer;
+use super::scripts::load_parts;
 use super::{KvMachine, Publication};
-use crate::command::{BitPos, Command, CommandError, Local, Read, Transaction, Write};
+use crate::command::{
+    BitPos, Command, CommandError, Local, Read, Transaction, Write, refuse_long_script,
+};
 use crate::resp::Reply;
 
 pub(super) const TOO_LARGE: Reply =
@@ -26,7 +29,7 @@ pub(super) const NOT_ALLOWED: Reply =
 const BYTES_PER_LOOKUP: usize = 512;
 /// Searching this many bytes of a collection takes about as long as looking a key up.
 const COLLECTION_BYTES_PER_LOOKUP: usize = 256;
-/// Compiling a script may take all of its steps.
+/// Compiling a script may take all the steps for each of its [parts](load_parts).
 const LOAD_COST: usize = limits::KV_TRANSACTION_COST_MAX / 10;
 /// An entry may only set one table aside, so two flushes must cost too much.
 const FLUSH_COST: usize = limits::KV_TRANSACTION_COST_MAX / 2 + 1;
@@ -98,7 +101,9 @@ impl Needs {
                 self.has_flush = true;
             }
             Command::Write(Write::Eval(_)) => self.has_script = true,
-            Command::Write(Write::LoadScript(_)) => self.cost += LOAD_COST,
+            Command::Write(Write::LoadScript(source)) => {
+                self.cost += LOAD_COST * load_parts(source)
+            }
             Command::Write(Write::TransferTo { from, to, database, .. }) => {
                 let length = self.longest(machine, from);
                 machine.within(*database, |machine| self.add_write(machine, to, length));
@@ -150,8 +155,11 @@ impl KvMachine {
 
     /// Parses a command of a transaction or a script, as all members do.
     pub(super) fn parse(&self, words: &[Bytes]) -> Result<Command, CommandError> {
-        let command = Command::parse(words)?;
-        if self.has_trees() { Ok(command) } else { command.before_databases() }
+        if self.has_trees() {
+            return Command::parse(words);
+        }
+        refuse_long_script(words)?;
+        Command::parse(words)?.before_databases()
     }
 
     /// Runs a function with keys referring to a database.

@@ -127,7 +127,7 @@ fn the_cache_is_bounded_and_keeps_loaded_scripts_longest() {
     (0..9).for_each(|n| _ = server.ask(1, &format!("SCRIPT LOAD {}", long(n))));
     server.ask(1, &eval(&long(9)));
     assert_eq!([0, 1, 8, 9].map(|n| is_cached(server, &long(n))), [false, true, true, false]);
-    assert!(server.ask(1, &eval(&long(10))).contains("longer than"));
+    assert!(server.ask(1, &eval(&long(10))).contains("upgrade all of them"));
 }
 
 #[test]
@@ -250,4 +250,34 @@ fn a_command_does_not_start_without_the_steps_for_it() {
     assert!(
         server.ask(1, &eval(&format!("for i=1,1450000 do end {copy}"))).contains("too many steps")
     );
+}
+
+#[test]
+fn long_scripts_need_the_new_version() {
+    let mut server = Server::with_types(1);
+    let source = |bytes: usize| format!("return(1){}", "-".repeat(bytes - 9));
+    let too_long = "-ERR the script is longer than 16 KiB";
+    let script = source(1 << 17);
+    let reply = server.ask(1, &format!("MULTI\n{}\nSCRIPT LOAD {script}\nEXEC", eval(&script)));
+    assert!(reply.ends_with(&format!("*2 {too_long} {too_long}")), "{reply}");
+    for script in [source((16 << 10) + 1), script] {
+        let nested = eval("return redis.pcall('eval',ARGV[1],0)");
+        assert_eq!(server.ask(1, &format!("{nested} {script}")), too_long);
+    }
+    server.agree_on(kv::machine::APPLICATIONS_VERSION);
+    let longest = source(64 << 10);
+    assert_eq!(server.ask(1, &eval(&longest)), ":1");
+    assert!(server.ask(1, &eval(&source((64 << 10) + 1))).ends_with("longer than 64 KiB"));
+    let load = format!("SCRIPT LOAD {longest}\n");
+    assert!(server.ask(1, &format!("MULTI\n{}EXEC", load.repeat(2))).contains("*2 $40"));
+    assert!(server.ask(1, &format!("MULTI\n{}EXEC", load.repeat(3))).contains("-ERR"));
+
+    let mut copy = KvMachine::new();
+    server.service.machine_mut().begin_snapshot(&[], &States::new());
+    copy.begin_restore();
+    while let SnapshotPart::Bytes(part) = server.service.machine_mut().snapshot_part(1_000) {
+        copy.restore(&part).unwrap();
+    }
+    copy.finish_restore().unwrap();
+    assert_eq!(copy.digest(), server.service.machine().digest());
 }

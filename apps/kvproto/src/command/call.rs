@@ -8,13 +8,16 @@ use bytes::Bytes;
 
 use super::Transfer::{Copy, CopyReplace};
 use super::{
-    Command, CommandError, Keys, Local, ObjectField, Read, Spec, Write, codec, options, parse,
+    Command, CommandError, Keys, Local, ObjectField, Read, Spec, Write, codec, find, options, parse,
 };
 use crate::{APPLICATIONS_VERSION, TYPES_VERSION};
 
 /// The longest source of a script.
-pub const SCRIPT_MAX_BYTES: usize = 16 * 1024;
-const SCRIPT_TOO_LONG: CommandError = CommandError::Other("ERR the script is longer than 16 KiB");
+pub const SCRIPT_MAX_BYTES: usize = 64 * 1024;
+const SCRIPT_TOO_LONG: CommandError = CommandError::Other("ERR the script is longer than 64 KiB");
+/// The longest source before [`APPLICATIONS_VERSION`].
+const SHORT_SCRIPT_MAX_BYTES: usize = 16 * 1024;
+const SCRIPT_NOT_SHORT: CommandError = CommandError::Other("ERR the script is longer than 16 KiB");
 
 /// The longest text of a score.
 const SCORE_MAX_BYTES: usize = 24;
@@ -144,6 +147,33 @@ pub(super) fn decode(reader: &mut Reader<'_>, source: &Bytes) -> Result<Write, D
         Ok(Command::Write(write @ (Write::Collection(_) | Write::Eval(_)))) => Ok(write),
         _ => Err(DecodeError),
     }
+}
+
+/// The version that a cluster needs to accept this script.
+pub(super) fn version_for(source: &[u8]) -> u32 {
+    if source.len() > SHORT_SCRIPT_MAX_BYTES { APPLICATIONS_VERSION } else { TYPES_VERSION }
+}
+
+/// The word that counts as the source of a script, if the command has one.
+fn source_in(words: &[Bytes]) -> Option<&Bytes> {
+    let spec = find(words.first()?, &[]).filter(|spec| spec.accepts(words.len()))?;
+    match words {
+        [_, source, ..] if spec.name.starts_with("eval") => Some(source),
+        [_, action, source] if spec.name == "script" && action.eq_ignore_ascii_case(b"load") => {
+            Some(source)
+        }
+        _ => None,
+    }
+}
+
+/// Refuses a long script as the parser did before [`APPLICATIONS_VERSION`]. A malformed command of a
+/// transaction or of a script does not stop its entry, so the error is part of the log's meaning.
+///
+/// # Errors
+/// If the command has a script of more than 16 KiB.
+pub fn refuse_long_script(words: &[Bytes]) -> Result<(), CommandError> {
+    let is_long = source_in(words).is_some_and(|source| source.len() > SHORT_SCRIPT_MAX_BYTES);
+    if is_long { Err(SCRIPT_NOT_SHORT) } else { Ok(()) }
 }
 
 impl Command {

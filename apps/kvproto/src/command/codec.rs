@@ -108,7 +108,9 @@ impl Write {
     pub fn needs_version(&self) -> u32 {
         let is_old = match self {
             Write::Collection(call) => return call.needs_version(),
-            Write::Eval(_) | Write::LoadScript(_) | Write::FlushScripts => return TYPES_VERSION,
+            Write::Eval(call) => return super::call::version_for(&call.words[1]),
+            Write::LoadScript(source) => return super::call::version_for(source),
+            Write::FlushScripts => return TYPES_VERSION,
             Write::FlushAll | Write::TransferTo { .. } | Write::Waiters { .. } => {
                 return APPLICATIONS_VERSION;
             }

@@ -34,7 +34,7 @@ use bytes::Bytes;
 
 use crate::resp::Protocol;
 
-pub use call::{Call, PACKED_ELEMENTS_MAX, PACKED_MAX_BYTES, SCRIPT_MAX_BYTES};
+pub use call::{Call, PACKED_ELEMENTS_MAX, PACKED_MAX_BYTES, SCRIPT_MAX_BYTES, refuse_long_script};
 pub use codec::Context;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
