@@ -37,7 +37,7 @@ const ORPHAN: u32 = 1 << 30;
 const PAST: u32 = 1 << 29;
 /// The three bits below it contain the [`Kind`].
 const KIND_SHIFT: u32 = 26;
-/// Flag in `uses`: what the item stores in place of a value are the roots of a [`Collection`](crate::Collection).
+/// Flag in `uses`: the item stores the roots of a [`Collection`](crate::Collection).
 const TREE: u32 = 1 << 25;
 /// Flag in `uses`: the item is not in database 0. Its tag says in which [database](super::databases) it is.
 const ELSEWHERE: u32 = 1 << 24;

@@ -19,12 +19,12 @@ use super::item::{Kind, NEVER, NewItem, item_cells};
 use super::leases::Binding;
 use super::lending::{Moving, Passes};
 use super::saving::Incomplete;
-use super::table::{Bucket, Table};
+use super::table::Table;
 use super::treap::Treap;
 use super::tree::Tree;
 use super::undo::{Step, Undo};
 use super::walk::{Flushed, Walk};
-use crate::hash::{position_of, siphash};
+use crate::hash::position_of;
 
 /// The first release counts this many bytes per item in addition to its key and value.
 const FIRST_RELEASE_OVERHEAD_BYTES: usize = 320;
@@ -38,8 +38,6 @@ pub const ENTRY_CELLS_MAX: usize = {
 
 /// Zeros are appended in pieces.
 const ZEROS: [u8; 256] = [0; 256];
-/// `RANDOMKEY` tries this many times to find a key that is not expired.
-const RANDOM_TRIES: u64 = 64;
 
 /// A part of a new value.
 #[derive(Clone, Copy, Debug)]
@@ -122,7 +120,7 @@ pub struct Keyspace {
     /// Invariant: the number of cells of orphaned items.
     pub(super) orphan_cells: usize,
     /// Number of attempts to choose a random key.
-    random_tries: u64,
+    pub(super) random_tries: u64,
 }
 
 /// The size of an item in bytes, as counted by the first release.
@@ -423,56 +421,6 @@ impl Keyspace {
         }
         self.others.earliest_ms().filter(|at| *at <= clock_ms)?;
         self.others.first_expired(&self.cells, 1..WAITERS, clock_ms)
-    }
-
-    /// The keys of the selected database in a bucket, including expired ones, but not those that are too long
-    /// for Redis commands.
-    pub fn items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
-        self.keys_and_leases(bucket).filter(|item| self.is_listed(*item))
-    }
-
-    /// The keys of all databases in a bucket, including expired and long ones.
-    pub fn all_items(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
-        self.keys_and_leases(bucket).filter(|item| self.cells.kind(*item) != Kind::Lease)
-    }
-
-    pub(super) fn keys_and_leases(&self, bucket: Bucket) -> impl Iterator<Item = CellId> {
-        let items = self.live.items(&self.cells, bucket);
-        items.filter(|item| !self.cells.is_stale(*item) && !self.is_flushed(*item))
-    }
-
-    /// Whether an item has a key that a Redis command could name in the selected database.
-    fn is_listed(&self, item: CellId) -> bool {
-        let cells = &self.cells;
-        cells.kind(item) != Kind::Lease
-            && cells.key_bytes(item) <= limits::KEY_MAX_BYTES
-            && cells.database(item) == self.selected
-    }
-
-    /// A random key of the selected database that is not expired at `clock_ms`, if there is one.
-    pub fn random(&mut self, clock_ms: u64) -> Option<CellId> {
-        let tries = RANDOM_TRIES.min(self.len_of(self.selected) as u64);
-        self.random_tries += tries;
-        let is_visible = |item: &CellId| {
-            !self.cells.is_stale(*item)
-                && !self.is_flushed(*item)
-                && self.is_listed(*item)
-                && self.cells.deadline_ms(*item) > clock_ms
-        };
-        let mut start = None;
-        for attempt in self.random_tries - tries..self.random_tries {
-            let number = siphash(clock_ms, attempt + 1, &[]) % self.live.len() as u64;
-            let item = self.live.nth(&self.cells, number as usize)?;
-            if is_visible(&item) {
-                return Some(item);
-            }
-            start = Some(self.live.bucket_of(self.cells.tag(item)));
-        }
-        // Most items are expired, or in other databases.
-        let after = |bucket: &Bucket| self.live.next_used(bucket + 1);
-        let buckets = core::iter::successors(start, after)
-            .chain(self.live.used().take_while(|it| Some(*it) < start));
-        buckets.flat_map(|bucket| self.live.items(&self.cells, bucket)).find(is_visible)
     }
 
     /// The table, to iterate over all keys in the order of their hashes.

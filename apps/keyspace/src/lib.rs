@@ -16,6 +16,7 @@ mod item;
 mod keyspace;
 mod leases;
 mod lending;
+mod listing;
 mod ordering;
 mod pins;
 mod ranges;

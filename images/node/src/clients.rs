@@ -6,7 +6,6 @@
 mod admission;
 mod encryption;
 mod etcd;
-mod failures;
 mod handshakes;
 mod http;
 mod insecure;

@@ -16,7 +16,7 @@
 //! | `clients` | TCP connections |
 //! | `web`, `commands` | HTTP routes and shell commands |
 //! | `metrics`, `reports`, `view` | what they show |
-//! | `state`, `health`, `shortages` | what the log is applied to; problems |
+//! | `state`, `health` | what the log is applied to; problems |
 //! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
 //! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]
@@ -36,7 +36,6 @@ mod output;
 mod reports;
 mod services;
 mod settings;
-mod shortages;
 mod state;
 mod statistics;
 #[cfg(test)]

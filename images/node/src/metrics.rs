@@ -1,6 +1,5 @@
 //! The node's metrics in the text format of Prometheus (version 0.0.4), or as OpenMetrics.
 
-mod distributions;
 pub(crate) mod etcd;
 mod store;
 
@@ -9,13 +8,13 @@ use alloc::string::String;
 use replica::health::State;
 use service::Nic;
 use telemetry::{Format, Page, Seconds};
+use traffic::distributions::{histogram, summary};
 use traffic::views::{CLASS_FIGURES, FIGURES, NICS, drops};
 use wire::FrameError;
 
 use crate::reports::cluster;
 use crate::reports::memory;
 use crate::view::View;
-use distributions::{histogram, summary};
 
 /// All metrics as text.
 pub(crate) fn text(view: &View<'_>, format: Format) -> String {

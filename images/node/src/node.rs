@@ -15,13 +15,13 @@ use service::{Nic, RequestId, Service};
 use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
+use telemetry::Shortages;
 use telemetry::{LogBuffer, Probe};
 use traffic::Traffic;
 
 use crate::clients::Clients;
 use crate::output::Output;
 use crate::services::Services;
-use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, State};
 use crate::statistics::MachineReport;
 use crate::workers::Workers;

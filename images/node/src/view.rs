@@ -14,12 +14,12 @@ use replica::members::Members;
 use replica::{SnapshotCounts, Snapshots};
 use store::Store;
 use telemetry::LogBuffer;
+use telemetry::Shortages;
 use traffic::Traffic;
 
 use crate::memory::MemoryPlan;
 use crate::services::Services;
 use crate::settings::Settings;
-use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
 use crate::workers::Workers;
 

@@ -21,6 +21,7 @@ pub mod conventions;
 mod decisions;
 mod entries;
 mod envelope;
+mod failures;
 mod host_time;
 mod http;
 mod keep;
@@ -31,6 +32,7 @@ mod page;
 mod replication;
 mod requests;
 mod settings;
+mod shortages;
 mod stages;
 mod work;
 
@@ -47,12 +49,14 @@ use wire::ServiceId;
 
 pub use activities::{Activity, Logs};
 pub use context::{CONTEXT_COMMAND, context_fields, parse_context};
+pub use failures::Failures;
 pub use keep::KEEP;
 pub use labels::{Label, ProgramCall};
 pub use log_buffer::{Line, LogBuffer};
 use marks::Mark;
 pub use page::{Family, Format, Page, Seconds};
 pub use settings::{Collector, Sampling, Tracing};
+pub use shortages::Shortages;
 
 pub use marks::Step;
 pub use requests::{HTTP, ROUTINE_HTTP, SHELL, decision};

@@ -9,8 +9,10 @@
 
 extern crate alloc;
 
+pub mod distributions;
 mod flow;
 mod plan;
+mod scrapes;
 #[cfg(test)]
 mod tests;
 pub mod views;
@@ -25,6 +27,7 @@ use service::Nic;
 
 pub use self::flow::{Flow, note_flow};
 pub use self::plan::Origin;
+pub use self::scrapes::{EtcdTraffic, PeerSamples};
 pub use netio::Latencies;
 
 /// Minimum interval over which rates are measured.

@@ -15,8 +15,8 @@
 //!
 //! # Memory
 //! Requests are collected in 256 KiB for small messages and 1 MiB for large ones, or in up to
-//! [`MESSAGE_MAX_BYTES`] for a single one. Those that find no room wait in the windows of HTTP/2, up to 1 MiB,
-//! which is enough for some hundred large requests.
+//! [`MESSAGE_MAX_BYTES`] for a single one. Those that find no room wait in the windows of HTTP/2, up to
+//! 1 MiB, which is enough for some hundred large requests.
 //! Responses are limited by the owner, which heeds [`Connection::has_room`].
 //!
 //! # Calls that the connection fails

@@ -41,7 +41,7 @@ pub(super) struct Batch {
     is_measured: bool,
     /// Whether the client has got a part of the batch.
     pub(super) is_begun: bool,
-    /// The length as JSON of the events after the first [`STEP_WORK`] changes, which only a long revision has.
+    /// The length as JSON of the events after the first [`STEP_WORK`] changes of a long revision.
     late_json_bytes: usize,
     /// The number of changes in the batch, including those that are not for this watch.
     changes: usize,

@@ -85,7 +85,7 @@ impl Element {
         (Element(cell), end)
     }
 
-    /// Finds the name in the encoding. `None` unless that consists of one netstring, or of two if `has_value`.
+    /// Finds the name in the encoding. `None` unless that is one netstring, or two if `has_value`.
     pub(super) fn complete(self, cells: &mut Cells, has_value: bool) -> Option<()> {
         let name_bytes = self.netstring_at(cells, 0)?;
         let mut end = netstring_bytes(name_bytes);

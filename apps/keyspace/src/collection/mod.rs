@@ -48,7 +48,7 @@ pub struct Collection {
     /// The elements in the order in which clients see them. Except in a list, they are sorted by number and
     /// name. The numbers of a hash count its fields, and those of a set are the tags.
     order: Root,
-    /// The same elements by tag and name. Only hashes and sorted sets have an index.
+    /// The elements by tag and name. Only hashes and sorted sets have an index.
     index: Root,
 }
 

@@ -10,8 +10,8 @@ use crate::collections::{Reading, readings};
 use crate::command::CommandError;
 
 impl KvMachine {
-    /// Copies of all keys with their values, including expired ones that are not removed yet. A key of another
-    /// database than 0 begins with `database N: `.
+    /// Copies of all keys with their values, including expired ones that are not removed yet. A key outside
+    /// database 0 begins with `database N: `.
     pub fn items(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         self.typed_items().map(|(database, _, key, value)| match database {
             0 => (key, value),

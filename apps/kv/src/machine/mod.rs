@@ -30,6 +30,7 @@ mod kinds;
 mod lcs;
 mod lending;
 mod ordered;
+mod outcome;
 mod pacing;
 mod read;
 mod restore;
@@ -46,7 +47,7 @@ use alloc::collections::{TryReserveError, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use acl::{Grant, Policy};
+use acl::Policy;
 use base::{LogIndex, NodeId, limits};
 use bytes::Bytes;
 pub use keyspace::CELL_BYTES;
@@ -63,6 +64,7 @@ pub use capacity::{APPLICATIONS_VERSION, TYPES_VERSION, VERSION, supported_setti
 pub(crate) use events::{EVENTS, Event, Events, Notification, Publication};
 use history::History;
 pub(crate) use key_search::KeySearch;
+pub use outcome::{Applied, Counters, Decision, Outcome, Restored};
 pub use read::OVERSIZED;
 pub use restore::{Restore, RestoreError};
 use script_cache::ScriptCache;
@@ -81,81 +83,6 @@ const MEMORY_DEFAULT_BYTES: usize = 32 << 20;
 const _: () = assert!(MEMORY_DEFAULT_BYTES > DATA_MIN_BYTES + RESERVE_BYTES);
 /// Approximate number of items that a call of [`KvMachine::reclaim`] frees.
 const RECLAIM_ITEMS: usize = 64;
-
-/// A snapshot that was restored.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Restored {
-    /// The last log entry that the snapshot includes.
-    pub applied: LogIndex,
-    /// The states of other state machines after that entry.
-    pub states: States,
-}
-
-/// The result of applying an entry.
-#[derive(PartialEq, Eq, Debug)]
-pub struct Applied {
-    /// The ID of the write. `None` for a clock tick or a malformed entry.
-    pub request: Option<RequestId>,
-    /// What the state machine did.
-    pub outcome: Outcome,
-}
-
-impl Applied {
-    const TICK: Applied = Applied { request: None, outcome: Outcome::Ticked };
-}
-
-/// What the state machine did with an entry.
-#[derive(PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// The write was executed with this answer, which must be released.
-    Executed(Answer),
-    /// The write was executed before, with this reply.
-    Repeated(Reply),
-    /// The write was executed before, but its reply was not kept; or its origin has abandoned it.
-    Forgotten,
-    /// The write was not executed, because the preceding write of its client was not executed yet.
-    OutOfOrder,
-    /// The entry only advanced the clock.
-    Ticked,
-    /// The format of the entry is unknown. Every node skips it.
-    Malformed,
-}
-
-/// What another state machine makes of its command.
-#[derive(Debug)]
-pub enum Decision {
-    /// The state machine has executed the command, with this reply.
-    Reply(Reply),
-    /// The state machine has executed the command, with this reply, and this is the policy from now on.
-    Policy(Reply, Arc<Policy>),
-    /// The command is this write to the store.
-    Write(Grant, Write),
-    /// This function executes the command on the store.
-    Execute(fn(&mut KvMachine, &[u8]) -> Reply),
-}
-
-impl From<Reply> for Decision {
-    fn from(reply: Reply) -> Decision {
-        Decision::Reply(reply)
-    }
-}
-
-/// Event counters of the state machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counters {
-    /// Writes executed.
-    pub executed: u64,
-    /// Writes that were executed before.
-    pub repeated: u64,
-    /// Writes that were not executed because a preceding one was missing.
-    pub out_of_order: u64,
-    /// Malformed entries.
-    pub malformed: u64,
-    /// Expired keys that were removed.
-    pub expired: u64,
-    /// Writes rejected for lack of memory.
-    pub out_of_memory: u64,
-}
 
 /// The state machine of the store, with the sessions of all state machines.
 #[derive(Debug)]
@@ -470,6 +397,10 @@ impl KvMachine {
     }
 
     /// The index of the last entry that is applied, and not still [deleting](Self::is_deleting).
+    #[expect(
+        clippy::misnamed_getters,
+        reason = "callers must not count an entry that is half done"
+    )]
     pub fn applied(&self) -> LogIndex {
         self.completed
     }

@@ -77,7 +77,7 @@ impl KvMachine {
         id
     }
 
-    /// Deletes a key, a parcel, or a lease with its keys. Many keys are deleted [in steps](Self::is_deleting).
+    /// Deletes a key, a parcel, or a lease with its keys. Many keys take [steps](Self::is_deleting).
     pub fn delete_item(&mut self, item: CellId) {
         self.spend_on_keys(1);
         if self.is_large_lease(item) {

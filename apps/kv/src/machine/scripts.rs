@@ -210,7 +210,7 @@ impl Run<'_> {
         let Some(source) = source.cloned() else { return Ok(NO_SCRIPT) };
         let (keys, arguments) = call.inputs().unwrap_or_default();
         self.is_read_only = call.name().ends_with("_ro") || lua::is_read_only(&source);
-        // The scripts of a transaction get different random numbers: the low bits are the steps that are left.
+        // The scripts of a transaction get different random numbers: the low bits are the steps left.
         let step_bits = if self.edition == Edition::First { 20 } else { 24 };
         let seed = self.machine.applied.0 << step_bits ^ u64::from(self.steps);
         let mut steps = self.steps;

@@ -155,9 +155,9 @@ impl KvService {
         let patterns = client.topics.iter().filter(|topic| topic.is_pattern()).count();
         writeln!(
             lines,
-            "id={} addr={address} name={} age={} idle={} flags={flags} db={database} sub={} psub={patterns} multi={} \
-             qbuf={} qbuf-free=0 argv-mem=0 obl=0 oll={} omem={} tot-mem={} events=r cmd=NULL user={} \
-             resp={} lib-name={} lib-ver={}",
+            "id={} addr={address} name={} age={} idle={} flags={flags} db={database} sub={} \
+             psub={patterns} multi={} qbuf={} qbuf-free=0 argv-mem=0 obl=0 oll={} omem={} tot-mem={} \
+             events=r cmd=NULL user={} resp={} lib-name={} lib-ver={}",
             id.0,
             client.label(Label::Name),
             self.now.since(client.opened_at).as_millis() / 1000,

@@ -5,8 +5,6 @@
 //! idle client that uses memory is disconnected with an error. When memory is exhausted, so is the client
 //! that uses most.
 
-use alloc::boxed::Box;
-
 use base::{Duration, Instant, limits};
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
@@ -255,10 +253,9 @@ impl KvService {
     /// Entries wait for memory, so disconnects the client that may keep the most of it in old collections.
     #[cold]
     fn evict_outdated(&mut self) {
-        let outdated = |(id, client): (&ClientId, &Box<Client>)| {
-            (client.replies.outdated_bytes(&self.machine), *id)
-        };
-        if let Some((1.., client)) = self.clients.iter().map(outdated).max() {
+        let outdated =
+            self.clients.iter().map(|(id, it)| (it.replies.outdated_bytes(&self.machine), *id));
+        if let Some((1.., client)) = outdated.max() {
             self.disconnect(client);
         }
     }

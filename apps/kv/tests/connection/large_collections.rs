@@ -16,7 +16,7 @@ fn value_of(server: &mut Server, key: &'static str) -> Reply {
     machine.resolve(answer)
 }
 
-/// The same commands for a cluster of release 0.3.0, and for one that is upgraded halfway.
+/// Compares a cluster of release 0.3.0 with one that is upgraded halfway.
 #[test]
 fn a_converted_collection_keeps_its_encoding_and_order() {
     let fill = [
@@ -24,7 +24,8 @@ fn a_converted_collection_keeps_its_encoding_and_order() {
         format!("ZADD z{}", words(0..3_000, |n| format!(" {}.5 m{n}", n % 40))),
         format!("LPUSH l{}", words(0..3_000, |n| format!(" {n}"))),
     ];
-    let change = "HSET h f9 x new y\nHDEL h f7\nHSET h f7 last\nZADD z -0 m5 1e20 m6\nZPOPMIN z 7\nLTRIM l 5 -9";
+    let change = "HSET h f9 x new y\nHDEL h f7\nHSET h f7 last\nZADD z -0 m5 1e20 m6\n\
+                  ZPOPMIN z 7\nLTRIM l 5 -9";
     let [old, new] = [false, true].map(|is_upgraded| {
         let mut server = Server::with_types(1);
         server.ask(1, &fill.join("\n"));

@@ -127,7 +127,7 @@ impl Pair<'_> {
         }
     }
 
-    /// The same waiters must have been served, with the same elements.
+    /// Both servers must have served equal waiters, with equal elements.
     fn compare_waiters(&mut self) -> Verdict {
         for (waiter, blocked) in WAITERS.into_iter().zip(&mut self.blocked) {
             let Some(words) = blocked.take() else { continue };

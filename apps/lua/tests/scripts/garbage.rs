@@ -64,7 +64,8 @@ fn churn(seed: usize) -> String {
             function() local t = {{}} for i = 1, random(60) do t[i] = i end return t end,
             function(old) return {{type(old) ~= 'function' and old or 1, text()}} end,
             function() local s = text() return function() return s end end,
-            function() return (('abc'):gsub('.', function() pcall(table.concat, {{text(), {{}}}}) return text() end)) end,
+            function() return (('abc'):gsub('.', function()
+                pcall(table.concat, {{text(), {{}}}}) return text() end)) end,
             function() return cmsgpack.unpack(cmsgpack.pack({{text(), {{k = text()}}}})) end,
             function() return loadstring('return [[' .. random(1e9) .. ']]') end,
         }}
@@ -91,7 +92,8 @@ fn collections_do_not_depend_on_what_the_arena_held_before() {
     let script = "local weak, r = setmetatable({}, {__mode = 'kv'}), {}
         for i = 1, 6000 do
             weak[{}] = i
-            if i % 500 == 0 then r[#r + 1] = {tostring({}), collectgarbage('count') * 1024, select(2, next(weak))} end
+            if i % 500 == 0 then
+                r[#r + 1] = {tostring({}), collectgarbage('count') * 1024, select(2, next(weak))} end
         end return r";
     let fresh = measure(&mut Engine::new(Edition::Second), script);
     assert!(matches!(fresh.0, Ok(Reply::Array(_))), "{fresh:?}");

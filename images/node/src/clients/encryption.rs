@@ -17,9 +17,9 @@ use service::handshake::{
     why_not_served,
 };
 use service::{Peers, StreamNews};
+use telemetry::Failures;
 use tls::{Certificate, Name, Server, Session, Step};
 
-use super::failures::Failures;
 use super::handshakes::{HandshakeJob, Handshakes};
 use super::vouching::{ClientAuthorities, complaint};
 use super::{Client, Clients, ConnectionKey, stack_mut};

@@ -14,6 +14,7 @@ use kv::service::ClientId;
 use net::host::{ConnectionId, HostStack};
 use raft::{NamedCommand, RaftNode};
 use sessions::{Completion, Coordinator, Ticket};
+use traffic::EtcdTraffic;
 
 use super::insecure::InsecureClients;
 use super::protocol::{Context, NodeContext, Protocol};
@@ -21,7 +22,6 @@ use super::{Clients, ConnectionKey, http, stack_mut};
 use crate::machines::ETCD;
 use crate::memory::MemoryPlan;
 use crate::settings::{ETCD_PORT, RESP_PORT};
-use crate::statistics::EtcdTraffic;
 use crate::web::Gate;
 
 /// What all etcd clients share.

@@ -11,10 +11,10 @@ use net::links::Links;
 use raft::RaftNode;
 use sessions::Coordinator;
 use telemetry::{Format, Page, Seconds};
+use traffic::EtcdTraffic;
+use traffic::distributions::durations;
 
-use super::distributions::durations;
 use crate::reports::processors;
-use crate::statistics::EtcdTraffic;
 use crate::view::View;
 
 /// What the page needs besides the [`View`].

@@ -15,6 +15,7 @@ use service::{Identity, Stop};
 use sessions::{Config, Coordinator, Timekeeper};
 use shell::Console;
 use store::Store;
+use telemetry::Shortages;
 use telemetry::{LogBuffer, Probe};
 use traffic::Traffic;
 
@@ -30,7 +31,6 @@ use crate::machines::{ETCD, STORE};
 use crate::memory::MemoryPlan;
 use crate::services::{self, SERVICES, VERSION};
 use crate::settings::Settings;
-use crate::shortages::Shortages;
 use crate::state::{CommandObserver, SecurityMachine, Serving, State, Validator};
 use crate::statistics::MachineReport;
 use crate::workers::Workers;

@@ -36,7 +36,8 @@ pub(crate) struct Request {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 struct Rights {
     /// It may only use this Redis database; except with 0, it may flush that, and has no keys in HTTP or etcd
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(..i64::from(acl::DATABASES)))]
+    #[arg(long, value_name = "NUMBER")]
+    #[arg(value_parser = clap::value_parser!(u8).range(..i64::from(acl::DATABASES)))]
     database: Option<u8>,
     /// It may read and write these keys and channels, such as 'shop:*'; may be repeated, like all that follow
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]

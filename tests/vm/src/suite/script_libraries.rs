@@ -19,5 +19,6 @@ pub const TESTS: &[Test] = &[
     full("scripts", 180, |world| application(world, "scripts/libraries", &[])).uses(&[PROGRAMS]),
     full("scripts-smallest", 180, |world| application(world, "scripts/libraries", &["--memory", "32"]))
         .uses(&[PROGRAMS]),
-    full("script-heartbeats", 300, |world| application(world, "scripts/heartbeats", &[])).alone().uses(&[PROGRAMS]),
+    full("script-heartbeats", 300, |world| application(world, "scripts/heartbeats", &[]))
+        .alone().uses(&[PROGRAMS]),
 ];

@@ -53,7 +53,8 @@ fn confined_user(world: &mut World) -> Result<()> {
         &output,
     ])?;
     let redis = r#"redis-cli -p $REDIS --tls --cacert "$COTERIE_CA" --user cache"#;
-    let curl = r#"curl -s -o /dev/null -w '%{http_code}' --cacert "$COTERIE_CA" --cert cert.pem --key key.pem"#;
+    let tls = r#"--cacert "$COTERIE_CA" --cert cert.pem --key key.pem"#;
+    let curl = format!("curl -s -o /dev/null -w '%{{http_code}}' {tls}");
     let put = format!(r#"{curl} -X PUT -d 1 "$COTERIE_URL/v1/kv/a""#);
     let get = format!(r#"{curl} "$COTERIE_URL/v1/kv/a""#);
     let range = format!(r#"{curl} -d '{{"key": "YQ=="}}' "$COTERIE_ETCD/v3/kv/range""#);

@@ -183,7 +183,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_refused_or_survive(tag in ASK..=TELL, rest in prop::collection::vec(prop_oneof![4 => Just(0), 1 => 1..6u8], 0..20)) {
+        fn any_bytes_are_refused_or_survive(
+            tag in ASK..=TELL,
+            rest in prop::collection::vec(prop_oneof![4 => Just(0), 1 => 1..6u8], 0..20),
+        ) {
             if let Ok(message) = Exchange::decode(&[&[tag][..], &[0; 8], &rest].concat().into()) {
                 prop_assert_eq!(Exchange::decode(&message.encode().into()), Ok(message));
             }

@@ -116,7 +116,8 @@ impl UserFiles {
             if self.database == 0 { String::new() } else { format!(" -n {}", self.database) };
         lines.extend(self.redis.filter(|_| has_keys).map(|address| {
             format!(
-                "redis-cli -h {} -p {}{select} --tls --cacert \"$COTERIE_CA\" --user \"$COTERIE_USER\" acl whoami",
+                "redis-cli -h {} -p {}{select} --tls --cacert \"$COTERIE_CA\" \
+                 --user \"$COTERIE_USER\" acl whoami",
                 address.ip(),
                 address.port()
             )

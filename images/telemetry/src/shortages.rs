@@ -7,7 +7,8 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant};
-use telemetry::{LogBuffer, Page};
+
+use crate::{LogBuffer, Page};
 
 /// How long a shortage is a warning after its last report, and how often it is logged.
 const LASTS: Duration = Duration::from_secs(60);
@@ -27,12 +28,12 @@ struct Shortage {
 
 /// One entry for each resource that was ever exhausted.
 #[derive(Debug, Default)]
-pub(crate) struct Shortages(Vec<Shortage>);
+pub struct Shortages(Vec<Shortage>);
 
 impl Shortages {
     /// Reports that a component has run out of a resource.
     #[cold]
-    pub(crate) fn report(
+    pub fn report(
         &mut self,
         component: &str,
         resource: &'static str,
@@ -56,7 +57,7 @@ impl Shortages {
 
     /// Reports a shortage that lasts until [`Shortages::end`]. It counts once, unless its text changes.
     #[cold]
-    pub(crate) fn begin(
+    pub fn begin(
         &mut self,
         component: &str,
         resource: &'static str,
@@ -78,24 +79,25 @@ impl Shortages {
     }
 
     /// Whether a shortage has begun and not ended.
-    pub(crate) fn lasts(&self, resource: &str) -> bool {
+    pub fn lasts(&self, resource: &str) -> bool {
         self.0.iter().any(|it| it.ends == NEVER && it.resource == resource)
     }
 
     /// Ends a shortage that [`Shortages::begin`] has reported, if there is one.
     #[inline]
-    pub(crate) fn end(&mut self, resource: &str, now: Instant) {
+    pub fn end(&mut self, resource: &str, now: Instant) {
         if let Some(it) = self.0.iter_mut().find(|it| it.ends == NEVER && it.resource == resource) {
             it.ends = now;
         }
     }
 
     /// The resources that were exhausted lately, with their texts.
-    pub(crate) fn warnings(&self, now: Instant) -> impl Iterator<Item = (&'static str, &str)> {
+    pub fn warnings(&self, now: Instant) -> impl Iterator<Item = (&'static str, &str)> {
         self.0.iter().filter(move |it| now < it.ends).map(|it| (it.resource, &*it.text))
     }
 
-    pub(crate) fn write_metrics(&self, page: &mut Page, now: Instant) {
+    /// Adds the metrics of the shortages to a page.
+    pub fn write_metrics(&self, page: &mut Page, now: Instant) {
         let help = "Resources that are nearly exhausted, or were exhausted in the last minute.";
         page.gauge("coterie_warnings", help, self.warnings(now).count());
         page.metric("coterie_exhausted_total", "counter", "Reports that a resource was exhausted.")
@@ -116,14 +118,7 @@ mod tests {
             shortages.report("test", "a", format!("full at {second}").into(), &mut log, at(second));
         }
         shortages.report("test", "b", "full too".into(), &mut log, at(101));
-        let lines = shell::Report::Listing(crate::reports::numbered_log(
-            &log,
-            &acl::Caller::SYSTEM,
-            0,
-            200,
-        ))
-        .to_json();
-        assert_eq!(lines.matches("full").count(), 3, "{lines}");
+        assert_eq!(log.count(), 3);
         let shown = |second| Vec::from_iter(shortages.warnings(at(second)));
         assert_eq!(shown(159), [("a", "full at 100"), ("b", "full too")]);
         assert_eq!(shown(160), [("b", "full too")]);

@@ -13,7 +13,7 @@ const LINES_MAX: usize = 5;
 
 /// The lines of the current period.
 #[derive(Debug, Default)]
-pub(super) struct Failures {
+pub struct Failures {
     period_ends: Instant,
     /// The texts that were logged in this period. Invariant: at most [`LINES_MAX`].
     known: Vec<String>,
@@ -25,7 +25,7 @@ pub(super) struct Failures {
 
 impl Failures {
     /// Notes a failure. The text should have the peer's address, but not its port.
-    pub(super) fn note(&mut self, text: String, now: Instant) {
+    pub fn note(&mut self, text: String, now: Instant) {
         if self.period_ends <= now {
             self.period_ends = now + PERIOD;
             self.known.clear();
@@ -43,7 +43,7 @@ impl Failures {
 
     /// The next line for the log.
     #[inline]
-    pub(super) fn poll_line(&mut self) -> Option<String> {
+    pub fn poll_line(&mut self) -> Option<String> {
         (!self.lines.is_empty()).then(|| self.lines.remove(0))
     }
 }

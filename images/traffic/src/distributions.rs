@@ -5,10 +5,11 @@ use core::fmt::Display;
 
 use histogram::Durations;
 use telemetry::{Page, Seconds};
-use traffic::Latencies;
+
+use crate::Latencies;
 
 /// Adds the samples of a summary: median, 99th percentile, sum and count.
-pub(super) fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
+pub fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
     for (quantile, per_mille) in [("0.5", 500), ("0.99", 990)] {
         let Some(nanos) = latencies.quantiles().percentile_ns(per_mille) else { continue };
         page.sample(name, &with(labels, "quantile", quantile), Seconds(nanos));
@@ -17,13 +18,13 @@ pub(super) fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Lat
 }
 
 /// Adds the samples of a histogram: its buckets, sum and count.
-pub(super) fn histogram(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
+pub fn histogram(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
     buckets(page, name, labels, &mut latencies.cumulative(), latencies.count());
     totals(page, name, labels, latencies.sum_ns(), latencies.count());
 }
 
 /// Adds the samples of a histogram that reaches to several seconds.
-pub(super) fn durations(page: &mut Page, name: &str, labels: &str, durations: &Durations) {
+pub fn durations(page: &mut Page, name: &str, labels: &str, durations: &Durations) {
     buckets(page, name, labels, &mut durations.cumulative(), durations.count());
     totals(page, name, labels, durations.sum_ns(), durations.count());
 }
