@@ -34,7 +34,6 @@ pub mod disk;
 pub mod etcd;
 pub mod http;
 pub mod ledger;
-pub mod linearizability;
 pub mod local_clock;
 pub mod machine;
 pub mod mesh;
@@ -48,3 +47,5 @@ mod shards;
 pub mod soak;
 pub mod trace;
 pub mod world;
+
+pub use simkit::linearizability;

@@ -7,8 +7,10 @@
 #![forbid(unsafe_code)]
 
 mod counts;
+pub mod linearizability;
 mod network;
 mod queue;
+pub mod queue_history;
 pub mod seeds;
 
 pub use counts::Counts;

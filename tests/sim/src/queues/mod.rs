@@ -3,11 +3,10 @@
 //! Producers push numbered jobs. Workers take them with `BRPOP`, `BLMOVE` and `RPOP`, and sometimes leave
 //! while they are blocked. The [`history`] of their calls must be that of one queue.
 
-pub mod history;
-
 use base::{Instant, Prng};
 use kv::machine::APPLICATIONS_VERSION;
 use simkit::counters;
+use simkit::queue_history as history;
 
 use crate::counts::Kind;
 use crate::etcd::{Context, Link};

@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn each_violation_is_found() {
-        let cases: [(&[Pop], &[u64], &[u64], &str); 10] = [
+        type Case<'a> = (&'a [Pop], &'a [u64], &'a [u64], &'a str);
+        let cases: [Case<'_>; 10] = [
             (&[pop(at(0), Some(1))], &[2], &[], "without a push"),
             (&[pop(at(40), Some(1))], &[1, 2], &[], "handed out twice"),
             (&[pop(at(40), Some(1)), moving(open(0), None)], &[2], &[1], "handed out twice"),
