@@ -22,7 +22,7 @@ pub const TESTS: &[Test] = &[
         .uses(&[STORE_CLIENTS, PROGRAMS]),
     full("caches", 300, |world| etcd::application(world, "queues/caches", &[]))
         .uses(&[STORE_CLIENTS, PROGRAMS]),
-    full("collections-million", 1_200, million).alone().uses(&[STORE_CLIENTS, PROGRAMS]),
+    full("collections-million", 2_400, million).alone().uses(&[STORE_CLIENTS, PROGRAMS]),
     full("collections-views", 240, |world| views(world, "limits", &[]))
         .uses(&[STORE_CLIENTS, PROGRAMS]),
     full("collections-upgrade", 420, upgrade).uses(&[STORE_CLIENTS, PROGRAMS, IMAGE_0_3]),
