@@ -10,7 +10,7 @@
 //! | `transport` | HTTP and Redis with a token and TLS, to any address |
 //! | `cluster` | the interface |
 //! | `client`, `nodes` | requests to one node, and to whichever node serves |
-//! | `status`, `membership`, `readiness` | what the nodes say about themselves |
+//! | `status`, `membership`, `readiness`, `patience` | what the nodes say about themselves |
 //! | `trust`, `master_key` | the authority and the master key of a running cluster |
 //! | `activity` | the progress of work on disks |
 #![forbid(unsafe_code)]
@@ -25,6 +25,7 @@ pub mod keys;
 pub mod master_key;
 pub mod membership;
 mod nodes;
+pub mod patience;
 pub mod readiness;
 pub mod status;
 pub mod transport;

@@ -6,9 +6,10 @@ use hostkit::progress::Progress;
 
 use crate::cluster::upgrade::Before;
 use crate::cluster::{Advice, Cluster};
+use crate::patience::Patience;
 use crate::{client, status};
 
-/// How long nodes may take until they serve.
+/// How long nodes may take until they serve, unless they get ahead with loading their data.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the other nodes may take to become healthy, for example during an election.
 pub const OTHERS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,7 +63,7 @@ impl Readiness<'_> {
     /// Waits until a node `has_started`, has proved healthy, and has what it had before.
     ///
     /// # Errors
-    /// If that takes longer than the timeout, or the node is out for good.
+    /// If it makes no progress within the timeout, or the node is out for good.
     pub fn wait_until(
         &self,
         node: u16,
@@ -70,6 +71,7 @@ impl Readiness<'_> {
         has_started: &mut dyn FnMut() -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
         let mut progress = Progress::new();
+        let mut patience = Patience::new(self.timeout);
         let mut healthy_since = None;
         loop {
             let has_started = has_started()?;
@@ -94,7 +96,8 @@ impl Readiness<'_> {
             };
             healthy_since = None;
             let seconds = self.timeout.as_secs();
-            anyhow::ensure!(progress.elapsed() < self.timeout, "after {seconds} s, {problem}");
+            let is_late = patience.has_run_out(self.cluster, [node].into_iter());
+            anyhow::ensure!(!is_late, "after {seconds} s, {problem}");
             progress.pause(&problem)?;
         }
     }

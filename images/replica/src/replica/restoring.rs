@@ -9,12 +9,15 @@ use alloc::string::String;
 
 use base::{Instant, LogIndex};
 use bytes::Bytes;
+use log::Level;
 use store::SNAPSHOT_BLOCK_BYTES;
 
 use super::{LogOutput, ReplicatedLog};
 
 /// ID of these reads from the snapshot. Raft's IDs count up from 1.
 pub(super) const QUESTION: u64 = u64::MAX;
+/// Progress is logged after so much of a snapshot.
+const LOGGED_EVERY_BYTES: u64 = 16 << 20;
 
 /// A step in restoring the services. After each part, [`ReplicatedLog::handle_restored`] must be called with
 /// the result.
@@ -76,6 +79,11 @@ impl ReplicatedLog {
     pub(super) fn take_state(&mut self, id: u64, end: u64, total: u64, bytes: &Bytes) -> bool {
         if id != QUESTION {
             return false;
+        }
+        if end / LOGGED_EVERY_BYTES > self.state_read / LOGGED_EVERY_BYTES {
+            // The node does not answer while it starts, so commands that wait for it read this line.
+            let text = format!("loaded {} of {} MiB of the snapshot", end >> 20, total >> 20);
+            self.outputs.push_back(LogOutput::Log(Level::Info, "disk", text));
         }
         self.state_read = end;
         let then = if end == total { Then::Finish } else { Then::Continue };

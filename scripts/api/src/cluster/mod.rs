@@ -179,6 +179,11 @@ pub trait Cluster: Sync {
     /// If there is no log, or it cannot be read.
     fn print_log(&self, node: u16, follow: bool) -> anyhow::Result<()>;
 
+    /// How much of a snapshot a node has loaded, if that is the last line of its log and the log can be read.
+    fn snapshot_loaded(&self, _node: u16) -> Option<String> {
+        None
+    }
+
     // Disks.
 
     /// Opens the disk of a node for reading, without stopping the node.

@@ -258,6 +258,11 @@ impl Cluster for Local {
         serial_log::print(self, node, follow)
     }
 
+    fn snapshot_loaded(&self, node: u16) -> Option<String> {
+        let line = launch::last_log_line(self, node);
+        Some(line[line.find("loaded ")?..].into()).filter(|_| line.ends_with("MiB of the snapshot"))
+    }
+
     fn read_disk(&self, node: u16) -> anyhow::Result<Box<dyn Device>> {
         disks::copying::open(self, node)
     }

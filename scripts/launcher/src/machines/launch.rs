@@ -6,6 +6,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use api::folder::Relative;
+use api::patience::Patience;
 use api::readiness::READY_TIMEOUT;
 use api::transport::redis;
 use hostkit::progress::Progress;
@@ -134,6 +135,7 @@ pub fn wait_until_serving(
 ) -> anyhow::Result<()> {
     let mut progress = Progress::new();
     let mut checked = clock::now();
+    let mut patience = Patience::new(READY_TIMEOUT);
     let mut waiting = nodes.to_vec();
     while let Some(next) = waiting.first().copied() {
         interrupt::check()?;
@@ -151,7 +153,7 @@ pub fn wait_until_serving(
         let served = nodes.len() - waiting.len();
         progress.show(&format!("{served} of {} nodes are ready", nodes.len()));
         anyhow::ensure!(
-            progress.elapsed() < READY_TIMEOUT,
+            !patience.has_run_out(cluster, waiting.iter().copied()),
             "node {next} is not ready after {} s; see '{}'",
             READY_TIMEOUT.as_secs(),
             cluster.command(&format!("logs {next}"))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::health::Health;
 use api::membership::{self, Membership};
+use api::patience::Patience;
 use api::readiness::READY_TIMEOUT;
 use api::{Cluster, client, status};
 use hostkit::interrupt;
@@ -57,6 +58,7 @@ pub(crate) fn boot(
         serving: BTreeSet::new(),
         bad_disks: BTreeSet::new(),
         unwell_since: BTreeMap::new(),
+        patience: Patience::new(READY_TIMEOUT),
         progress: Progress::new(),
     };
     let result = boot.start().and_then(|()| boot.wait());
@@ -93,6 +95,8 @@ struct Boot<'a> {
     bad_disks: BTreeSet<u16>,
     /// Since when nodes have been isolated or stuck while the cluster serves.
     unwell_since: BTreeMap<u16, Duration>,
+    /// One for all nodes, because none serves before a majority has loaded its data.
+    patience: Patience,
     progress: Progress,
 }
 
@@ -170,7 +174,8 @@ impl Boot<'_> {
             }
             let ready = self.serving.len();
             let all = self.serving.len() + self.waiting.len();
-            self.progress.show(&format!("{ready} of {all} nodes are ready"));
+            let stage = self.patience.stage().map(|it| format!("; {it}")).unwrap_or_default();
+            self.progress.show(&format!("{ready} of {all} nodes are ready{stage}"));
             std::thread::sleep(Duration::from_millis(20));
         }
         interrupt::check()
@@ -228,7 +233,7 @@ impl Boot<'_> {
         }
         let now = self.progress.elapsed();
         anyhow::ensure!(
-            now < READY_TIMEOUT,
+            !self.patience.has_run_out(self.cluster, self.waiting.iter().copied()),
             "node {node} is not ready after {} s; see '{}'",
             READY_TIMEOUT.as_secs(),
             self.cluster.command(&format!("logs {node}"))

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-from contextlib import suppress
 from typing import Any
 
 import redis
@@ -56,9 +55,7 @@ class Cluster(stores.Coterie, Server):
     def lose_power(self, within_s: float = TIMEOUT_S) -> None:
         for node in range(len(self.endpoints)):
             self.kill(node)
-        # The command waits for two minutes. Large stores can take longer, and the nodes go on meanwhile.
-        with suppress(subprocess.CalledProcessError):
-            self.run("up")
+        self.run("up")
         self.wait_until_serves(within_s)
 
 
