@@ -26,8 +26,8 @@ ADVERTISED = "192.0.2.1"
 APPS = "/apis/apps/v1/namespaces/default"
 PODS = "/api/v1/namespaces/default/pods"
 REPLICAS = 20
-# As with an empty etcd, one controller of the API server may start before another has made its namespace.
-RACE_AT_FIRST_START = re.compile(r"legacy-service-account-token-tracking.*kube-system.* not found")
+# On an empty store, the API server starts its controllers while it creates the namespace that they write to.
+RACE_AT_FIRST_START = re.compile(r'namespaces \\?"kube-system\\?" not found')
 
 
 class Kubeadm:
@@ -152,10 +152,10 @@ def deploy(api: Api) -> None:
     until("the pods are gone", lambda: not api.items(PODS), 180)
 
 
-def errors(log: Path) -> list[str]:
+def errors(log: Path, before_ready: str) -> list[str]:
     """The errors of Kubernetes, and whatever its etcd client has to say."""
     lines = re.findall(r'^(?:[EF]\d{4} |\{"level":"(?:warn|error)").*', log.read_text(), re.MULTILINE)
-    return [it for it in lines if not RACE_AT_FIRST_START.search(it)]
+    return [it for it in lines if not (it in before_ready and RACE_AT_FIRST_START.search(it))]
 
 
 def main() -> None:
@@ -172,12 +172,13 @@ def main() -> None:
     processes = [kubeadm.start("kube-apiserver")]
     until("the API server is ready", lambda: api.call("GET", "/readyz"), 180)
     print(f"the API server is ready after {time.monotonic() - started:.1f} s")
+    before_ready = (stores.LOGS / "kube-apiserver.log").read_text()
     processes += map(kubeadm.start, PROGRAMS[1:])
     for phase in ["upload-config kubeadm", "upload-certs --upload-certs", "bootstrap-token", "addon all"]:
         kubeadm.phase(f"{phase} --kubeconfig=super-admin.conf")
     deploy(api)
     same([it.poll() for it in processes], [None] * len(PROGRAMS))
-    same([line for it in PROGRAMS for line in errors(stores.LOGS / f"{it}.log")], [])
+    same([line for it in PROGRAMS for line in errors(stores.LOGS / f"{it}.log", before_ready)], [])
 
 
 if __name__ == "__main__":

@@ -1,5 +1,7 @@
 """A Dramatiq application. Its broker does everything in one script."""
 
+import os
+
 import dramatiq
 from dramatiq.brokers.redis import RedisBroker
 from dramatiq.results import Results
@@ -11,7 +13,10 @@ broker.add_middleware(Results(backend=RedisBackend(url=f"redis://{ADDRESS}")))
 dramatiq.set_broker(broker)
 
 job = dramatiq.actor(report, store_results=True)
-enqueue = job.send
+
+
+def enqueue(number: int) -> None:
+    job.send_with_options(args=(number,), delay=1_000 if "IS_DELAYED" in os.environ else None)
 
 
 def check_features() -> None:
