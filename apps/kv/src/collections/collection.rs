@@ -79,8 +79,8 @@ impl<'w, 'a> Collection<'w, 'a> {
     ) -> Result<Self, CommandError> {
         let mut keyspace = work.keyspace.borrow_mut();
         let form = match item.and_then(|item| keyspace.cells().collection(item)) {
-            Some(tree) => Form::Tree(keyspace.share(tree)),
-            None => {
+            Some(tree) if !work.rules.packs => Form::Tree(keyspace.share(tree)),
+            _ => {
                 let mut value = Vec::new();
                 if let Some(item) = item {
                     keyspace.cells().value(item).append_to(&mut value);
@@ -112,7 +112,7 @@ impl<'w, 'a> Collection<'w, 'a> {
     /// Prepares for a command that looks so many names up.
     #[inline(never)]
     pub fn expect(&mut self, names: usize) -> Result<(), CommandError> {
-        if names > keyspace::VALUE_ELEMENTS_MAX && !self.work.rules.has_trees {
+        if names > keyspace::VALUE_ELEMENTS_MAX && !self.work.rules.makes_trees() {
             return Err(super::editing::TOO_LARGE_TO_PACK);
         }
         match &mut self.form {

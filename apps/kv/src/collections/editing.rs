@@ -1,4 +1,4 @@
-//! Changes of a [`Collection`]. A packed one becomes a tree when it is no longer small, and then stays one.
+//! Changes of a [`Collection`]. A packed one becomes a tree when it is no longer small, if there is room.
 
 use core::ops::Range;
 
@@ -50,7 +50,7 @@ impl Collection<'_, '_> {
             let is_small = packed.len() + usize::from(bytes > 0) <= PACKED_ELEMENTS_MAX
                 && packed.size_bytes() + bytes <= PACKED_MAX_BYTES;
             // Without room for a tree, `save` finds out whether it may stay packed.
-            if is_small || !self.work.rules.has_trees || self.convert(bytes).is_err() {
+            if is_small || !self.work.rules.makes_trees() || self.convert(bytes).is_err() {
                 return self.work.spend(CHANGE_STEPS / 4);
             }
         }

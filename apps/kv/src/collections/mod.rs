@@ -120,6 +120,7 @@ mod tests {
 
     fn run(keyspace: &mut Keyspace, call: &Call, has_trees: bool) {
         let rules = Rules {
+            packs: false,
             clock_ms: 0,
             has_trees,
             is_alone: true,

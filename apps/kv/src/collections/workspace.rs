@@ -49,6 +49,8 @@ pub struct Rules {
     pub clock_ms: u64,
     /// Whether the cluster has trees. Without them, the limits are those of release 0.3.0.
     pub has_trees: bool,
+    /// Whether the result must be packed, because the store has no room for a tree.
+    pub packs: bool,
     /// Whether the entry has no other command.
     pub is_alone: bool,
     /// [`Usage::cells`] may grow up to this.
@@ -57,6 +59,13 @@ pub struct Rules {
     pub is_nearly_full: bool,
     /// Makes the random choices of entries differ.
     pub seed: u64,
+}
+
+impl Rules {
+    /// Whether a large collection becomes a tree.
+    pub(super) fn makes_trees(self) -> bool {
+        self.has_trees && !self.packs
+    }
 }
 
 /// The new content of a key.

@@ -5,7 +5,7 @@ use keyspace::{CellId, ENTRY_CELLS_MAX, Kind, NEVER, Part, ROOTS_BYTES};
 use super::answer::Answer;
 use super::{APPLICATIONS_VERSION, Event, KvMachine, OUT_OF_MEMORY};
 use crate::collections::{self, Change, Content, Output, Rules, Workspace};
-use crate::command::Call;
+use crate::command::{Call, Keys};
 
 impl KvMachine {
     #[inline]
@@ -50,6 +50,7 @@ impl KvMachine {
         Rules {
             clock_ms: self.clock_ms(),
             has_trees: self.has_trees(),
+            packs: false,
             is_alone,
             cells_max: of_entry.min(of_store),
             is_nearly_full: self.spare_cells() <= of_entry,
@@ -60,7 +61,27 @@ impl KvMachine {
     /// Executes a command for collections, which `is_alone` in its entry or not.
     #[inline(never)]
     pub(super) fn execute_call(&mut self, call: &Call, is_alone: bool) -> Answer {
-        let rules = self.rules_for(call, is_alone);
+        let (rules, usage) = (self.rules_for(call, is_alone), self.usage);
+        let answer = self.execute_by(call, rules);
+        if !is_alone || answer.error().is_none() || !self.may_fit_packed(call, &answer) {
+            return answer;
+        }
+        self.usage = usage;
+        let packed = self.execute_by(call, Rules { packs: true, ..rules });
+        if packed.error().is_some() { answer } else { packed }
+    }
+
+    /// Whether a command has failed for lack of room, and its collection could be packed, which takes less.
+    #[cold]
+    fn may_fit_packed(&self, call: &Call, answer: &Answer) -> bool {
+        let cells = self.keyspace.cells();
+        let items = call.keys().filter_map(|(key, _)| self.visible(key));
+        answer.error() == Answer::from(OUT_OF_MEMORY).error()
+            && call.spec.keys == Keys::First
+            && items.filter_map(|item| cells.collection(item)).all(|it| !it.is_oversized(cells))
+    }
+
+    fn execute_by(&mut self, call: &Call, rules: Rules) -> Answer {
         let work = Workspace::new(call, &mut self.keyspace, rules, self.usage);
         let output = collections::execute(&work);
         let (changes, usage) = work.finish();

@@ -94,7 +94,7 @@ fn apply(machine: &mut KvMachine, payload: &Bytes) -> Reply {
 #[test]
 fn nodes_agree_and_never_lack_cells() {
     let mut refusals = 0;
-    for seed in 0..4 {
+    for seed in 0..6 {
         let mut random = Prng::new(seed);
         let mut roomy = node(8 << 20, seed % 2 == 0);
         let mut tight = node(STORE_BYTES + RESERVE_BYTES + 16 * 1024, seed % 2 == 0);

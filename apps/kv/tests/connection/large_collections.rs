@@ -68,9 +68,11 @@ fn a_full_store_refuses_growth_and_allows_removals() {
     for length in [900_000, 10_000, 1] {
         while server.ask(1, &format!("RPUSH q {}", "x".repeat(length))).starts_with(':') {}
     }
-    assert!(
-        server.ask(1, &format!("SADD s{}", words(0..50, |n| format!(" n{n}")))).starts_with("-OOM")
-    );
+    let mut add =
+        |width| server.ask(1, &format!("SADD s{}", words(0..50, |n| format!(" n{n:0width$}"))));
+    assert!(add(5_000).starts_with("-OOM"));
+    assert_eq!(add(1), ":50", "the set is packed to make room");
+    assert_eq!(server.ask(1, &format!("SREM s{}", words(0..50, |n| format!(" n{n}")))), ":50");
     assert_eq!(server.ask(1, "SCARD s\nHDEL old 7\nHLEN old"), ":2000 :1 :1999");
     assert_eq!(server.ask(1, &format!("SREM s{}", words(0..1_000, |n| format!(" {n}")))), ":1000");
     assert_eq!(server.ask(1, "DEL s q old"), ":3");
