@@ -17,7 +17,7 @@ from counter import credentials, sentinels
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from stores import ROOT, Coterie, start, until
+from stores import ROOT, Coterie, start, temporary_folder, until
 
 HERE = Path(__file__).parent
 TOOLCHAINS = ROOT / "scripts/toolchains/run"
@@ -53,11 +53,9 @@ def start_counters() -> list[Counter]:
     programs = {"redis-py-2": python, "redis-py-3": python, "ioredis": node, "node-redis": node}
     prepare("ruby-redis", "--version")
     programs["redis-client"] = [TOOLCHAINS, "ruby-redis", HERE / "counter.rb"]
-    # Debian's version of go-redis has no TLS for Sentinel.
-    if not credentials():
-        built = Path("apps-sentinel-go").resolve()
-        prepare("go-redis", "build", "-o", built, HERE / "counter.go")
-        programs["go-redis"] = [built]
+    built = temporary_folder() / "counter"
+    prepare("go-redis", "build", "-o", built, HERE / "counter.go")
+    programs["go-redis"] = [built]
     return [Counter(name, words) for name, words in programs.items()]
 
 
