@@ -36,7 +36,7 @@ const WRITES: &[&str] = &[
     "PEXPIRE k 10 XX GT",
     "PEXPIRE k 10 XX LT",
     "PERSIST k",
-    "FLUSHALL",
+    "FLUSHDB",
 ];
 
 /// Writes that members of the first release cannot decode.
@@ -65,6 +65,12 @@ const NEW_WRITES: &[&str] = &[
 const TYPED_WRITES: &[&str] =
     &["HSET k f v", "ZPOPMIN k", "EVAL return 1 k a", "SCRIPT LOAD return", "SCRIPT FLUSH"];
 
+const APPLICATION_WRITES: &[&str] = &["FLUSHALL", "MOVE k 3", "SADD k a", "BLPOP a b 1"];
+
+fn version_before_databases(line: &str) -> u32 {
+    Command::Write(write(line)).before_databases().unwrap().needs_version()
+}
+
 /// What has become a command of its own is still the `SET` or `DEL` that every member knows.
 #[test]
 fn only_new_writes_need_a_new_version() {
@@ -75,13 +81,17 @@ fn only_new_writes_need_a_new_version() {
         assert_eq!(write(line).needs_version(), TYPES_VERSION, "{line}");
     }
     for line in NEW_WRITES {
-        assert_eq!(write(line).needs_version(), 1, "{line}");
+        assert_eq!(version_before_databases(line), 1, "{line}");
     }
+    for line in APPLICATION_WRITES {
+        assert_eq!(write(line).needs_version(), APPLICATIONS_VERSION, "{line}");
+    }
+    assert_eq!(version_before_databases("FLUSHALL"), 0);
 }
 
 #[test]
 fn every_write_comes_back_and_no_part_of_one_is_one() {
-    for line in WRITES.iter().chain(NEW_WRITES).chain(TYPED_WRITES) {
+    for line in WRITES.iter().chain(NEW_WRITES).chain(TYPED_WRITES).chain(APPLICATION_WRITES) {
         let (write, bytes) = (write(line), encode(&write(line)));
         let spare = write.encoded_length().checked_sub(bytes.len());
         assert!(spare.is_some_and(|spare| spare < 24), "{line}: {spare:?}");

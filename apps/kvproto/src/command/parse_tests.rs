@@ -34,7 +34,7 @@ fn errors_are_those_of_redis() {
         ("command count foo", "ERR wrong number of arguments for 'command|count' command"),
         ("config get", "ERR wrong number of arguments for 'config|get' command"),
         ("client foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
-        ("select 1", "ERR DB index is out of range"),
+        ("select 16", "ERR DB index is out of range"),
         ("select abc", "ERR value is not an integer or out of range"),
         ("set a b ex 0", "ERR invalid expire time in 'set' command"),
         ("set a b px 9223372036854775807", "ERR invalid expire time in 'set' command"),
@@ -65,7 +65,7 @@ fn errors_are_those_of_redis() {
         ("setex a 0 b", "ERR invalid expire time in 'setex' command"),
         ("msetnx a 1 b", "ERR wrong number of arguments for 'msetnx' command"),
         ("object foo a", "ERR unknown subcommand 'foo'. Try OBJECT HELP."),
-        ("copy a b db 1", "ERR DB index is out of range"),
+        ("copy a b db 16", "ERR DB index is out of range"),
     ] {
         refused(line, text);
     }
@@ -75,12 +75,12 @@ fn errors_are_those_of_redis() {
 fn what_is_not_supported_is_named() {
     for (line, text) in [
         (
-            "BLPOP a b",
-            "ERR unknown command 'BLPOP': it is out of scope; COMMAND LIST shows what is supported",
+            "XREAD a b",
+            "ERR unknown command 'XREAD': it is out of scope; COMMAND LIST shows what is supported",
         ),
         (
-            "zunionstore",
-            "ERR unknown command 'zunionstore': it is out of scope; COMMAND LIST shows what is supported",
+            "pfadd",
+            "ERR unknown command 'pfadd': it is out of scope; COMMAND LIST shows what is supported",
         ),
         ("delex a ifdeq b", "ERR digests are not supported: compare the value with IFEQ or IFNE"),
         ("set a b ifdne c", "ERR digests are not supported: compare the value with IFEQ or IFNE"),
