@@ -130,7 +130,7 @@ impl Store {
     /// Whether it takes a further request, of any size. The owner has copies of all that are pending.
     pub(crate) fn has_room(&self) -> bool {
         let bytes: usize = self.pending.iter().map(|(_, request)| request.value.len()).sum();
-        self.pending.len() < WASI_INSTANCES_MAX && bytes < self.value_bytes_max
+        self.pending.len() < WASI_INSTANCES_MAX && bytes < self.written_bytes_max()
     }
 
     pub(crate) fn ask(&mut self, request: Request) -> Result<Ticket, OutOfMemory> {
