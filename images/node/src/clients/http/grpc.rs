@@ -142,7 +142,9 @@ impl Channel {
                     id: ConnectionId(number | context.socket.id.0),
                     ..context.socket
                 };
-                let mut call = Call::new(key, number | self.account.0, stream);
+                // The upper bits of an account are the same for all clients of this node.
+                let sender = number | (self.account.0 % (1 << CALL_SHIFT));
+                let mut call = Call::new(key, sender, stream);
                 call.begin(&head, is_end, server, context);
                 self.calls.push(call);
             }
