@@ -9,16 +9,16 @@ const PROGRAMS: Resource = Resource {
     files: &[
         "tests/vm/clients/run",
         "tests/vm/clients/store/stores.py",
-        "tests/vm/clients/apps/scripts",
+        "tests/vm/clients/apps/lua",
         "apps/lua/tests/scripts",
     ],
 };
 
 #[rustfmt::skip]
 pub const TESTS: &[Test] = &[
-    full("scripts", 180, |world| application(world, "scripts/libraries", &[])).uses(&[PROGRAMS]),
-    full("scripts-smallest", 180, |world| application(world, "scripts/libraries", &["--memory", "32"]))
+    full("scripts", 180, |world| application(world, "lua/libraries", &[])).uses(&[PROGRAMS]),
+    full("scripts-smallest", 180, |world| application(world, "lua/libraries", &["--memory", "32"]))
         .uses(&[PROGRAMS]),
-    full("script-heartbeats", 300, |world| application(world, "scripts/heartbeats", &[]))
+    full("script-heartbeats", 300, |world| application(world, "lua/heartbeats", &[]))
         .alone().uses(&[PROGRAMS]),
 ];
