@@ -68,15 +68,22 @@ pub(crate) fn is_flushed_by(flushes: &Flushes, cells: &Cells, item: CellId) -> b
 impl Totals {
     #[inline]
     pub(crate) fn of(cells: &Cells, item: CellId) -> Totals {
-        Totals {
+        let own = Totals {
             len: 1,
-            cells: cells.cells_of(item),
-            reserve: cells.collection(item).map_or(0, |it| it.reserve_cells(cells)),
+            cells: cells.own_cells(item),
+            reserve: 0,
             first_release_bytes: first_release_cost(
                 cells.key_bytes(item),
                 cells.stored_bytes(item),
             ),
-        }
+        };
+        if cells.is_tree(item) { own.with_trees(cells, item) } else { own }
+    }
+
+    #[inline(never)]
+    fn with_trees(self, cells: &Cells, item: CellId) -> Totals {
+        let reserve = cells.collection(item).map_or(0, |it| it.reserve_cells(cells));
+        Totals { cells: cells.cells_of(item), reserve, ..self }
     }
 
     /// Adds or subtracts other totals.

@@ -326,7 +326,8 @@ impl Cells {
 
     /// Whether `key` is the item's key.
     pub fn has_key(&self, item: CellId, key: &[u8]) -> bool {
-        self.key_bytes(item) == key.len() && are_equal(self.key(item), key)
+        self.key_bytes(item) == key.len()
+            && are_equal(self.pieces(item, HEAD_BYTES, key.len()), key)
     }
 
     /// Whether `value` is the item's value.

@@ -300,7 +300,11 @@ impl KvMachine {
     }
 
     fn set(&mut self, set: &Set) -> Answer {
-        let item = self.visible(&set.key);
+        // Most writes do not depend on what the key has had, and save a search.
+        let is_blind = set.condition == SetCondition::Always
+            && set.answer != SetAnswer::Previous
+            && set.expiry != Expiry::Keep;
+        let item = if is_blind { None } else { self.visible(&set.key) };
         if set.needs_string() && self.is_collection(item) {
             return WRONG_TYPE.into();
         }

@@ -410,15 +410,18 @@ impl KvService {
 
     /// Frees some memory that is no longer needed. Returns whether there is more.
     pub fn reclaim(&mut self) -> bool {
+        let mut may_have_more = self.machine.can_reclaim();
         if self.machine.is_deleting() {
             self.delete_more();
-        } else {
+            may_have_more = true;
+        } else if may_have_more {
             self.machine.reclaim();
         }
         if self.machine.owes_memory_of_replies() || self.machine.keyspace().is_held_up_by_trees() {
             self.relieve();
+            may_have_more = true;
         }
-        self.machine.can_reclaim()
+        may_have_more && self.machine.can_reclaim()
     }
 
     /// The index of the last applied entry.

@@ -285,10 +285,15 @@ impl KvService {
     #[inline]
     pub(super) fn settle_transactions(&mut self) {
         if !self.census.transactions.is_empty() {
-            let mut transactions = core::mem::take(&mut self.census.transactions);
-            transactions.retain_mut(|publisher| !self.settle_transaction(publisher));
-            self.census.transactions = transactions;
+            self.settle_each_transaction();
         }
+    }
+
+    #[cold]
+    fn settle_each_transaction(&mut self) {
+        let mut transactions = core::mem::take(&mut self.census.transactions);
+        transactions.retain_mut(|publisher| !self.settle_transaction(publisher));
+        self.census.transactions = transactions;
     }
 
     /// Returns whether the transaction has ended.
