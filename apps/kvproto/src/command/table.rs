@@ -414,14 +414,29 @@ pub const fn permission_of(name: &str) -> Permission {
 /// The commands of the node's other services.
 pub type OtherCommands = &'static [&'static Spec];
 
+/// For each letter, the number of commands that begin with an earlier one. It halves the cost of a search.
+static LETTER_STARTS: [usize; 27] = {
+    let (mut starts, mut letter, mut at) = ([0; 27], 0, 0);
+    while letter < starts.len() {
+        while at < TABLE.len() && TABLE[at].name.as_bytes()[0] < b'a' + letter as u8 {
+            at += 1;
+        }
+        starts[letter] = at;
+        letter += 1;
+    }
+    starts
+};
+
 /// Finds a command by name, ignoring case, in the table of the store or in `others`.
 pub fn find(name: &[u8], others: OtherCommands) -> Option<&'static Spec> {
     let order = |spec: &Spec| {
         let lower = name.iter().map(u8::to_ascii_lowercase);
         spec.name.bytes().cmp(lower)
     };
-    match TABLE.binary_search_by(order) {
-        Ok(at) => Some(&TABLE[at]),
+    let letter = usize::from(name.first()?.to_ascii_lowercase().clamp(b'a', b'z') - b'a');
+    let rows = &TABLE[LETTER_STARTS[letter]..LETTER_STARTS[letter + 1]];
+    match rows.binary_search_by(order) {
+        Ok(at) => Some(&rows[at]),
         Err(_) => {
             others.iter().copied().find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
         }
@@ -439,7 +454,7 @@ mod tests {
             TABLE.iter().all(|spec| find(spec.name.to_uppercase().as_bytes(), &[]) == Some(spec))
         );
         assert_eq!(find(b"gett", &[]), None);
-        assert_eq!(find(b"", &[]), None);
+        assert_eq!([find(b"", &[]), find(b"1", &[]), find(b"\xff", &[])], [None; 3]);
     }
 
     #[test]
