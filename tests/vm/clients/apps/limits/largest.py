@@ -7,6 +7,7 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
+
 import stores
 from stores import HOST, Coterie, fetch, gateway, port_of, same, until
 from transports import GrpcStream, Node
