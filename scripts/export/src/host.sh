@@ -272,7 +272,8 @@ restart() {
     echo "restarting node $1"
     stop "$1"
     start "$1"
-    within 120 is_ready "$1" || fail "node $1 is not ready after 120 s; read its log before you go on"
+    within 120 is_ready "$1" ||
+        fail "node $1 is not ready after 120 s; it may still be loading its store, so read its log before you go on"
 }
 
 enable_formats() { ask "$1" 'raft enable' 30; }

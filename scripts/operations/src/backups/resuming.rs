@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
+use api::patience::Patience;
 use api::readiness::READY_TIMEOUT;
 use api::{Cluster, client, status};
 use hostkit::progress::Progress;
@@ -50,9 +51,10 @@ fn wait(
     is_done: impl Fn(u16) -> bool,
 ) -> anyhow::Result<()> {
     let mut progress = Progress::new();
+    let mut patience = Patience::new(READY_TIMEOUT);
     while let Some(node) = nodes.iter().copied().find(|node| !is_done(*node)) {
         ensure!(
-            progress.elapsed() < READY_TIMEOUT,
+            !patience.has_run_out(cluster, nodes.iter().copied()),
             "node {node} has failed {what}; see '{}', and repeat the command when its machine runs",
             cluster.command("status")
         );
