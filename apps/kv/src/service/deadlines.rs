@@ -53,6 +53,7 @@ impl KvService {
                 }
             };
             coordinator.cancel_read(ticket(client, number));
+            let reply = self.redirect(client, reply);
             self.answer(client, number, reply.into());
         }
     }

@@ -3,13 +3,20 @@
 use base::Term;
 use kvproto::APPLICATIONS_VERSION;
 
-use super::KvService;
 use super::client::{Client, Origin, Phase};
+use super::deadlines::{NOT_EXECUTED, NOT_READ};
+use super::{ClientId, KvService};
 use crate::command::Message;
+use crate::resp::Reply;
 use crate::sentinel::SWITCH_CHANNEL;
 
 /// Tells the other nodes that a client uses Sentinel: the primary cannot tell that from its connections.
 pub(super) const SENTINEL_IS_USED: &[u8] = &[66];
+/// Clients ask a sentinel after this code. If their connection merely closes, some return to the same node.
+const NOT_PRIMARY: Reply = Reply::error(
+    "READONLY this node cannot reach a leader, so ask a sentinel for another one: \
+     the command was not executed",
+);
 
 /// Whether clients use Sentinel.
 #[derive(Debug, Default)]
@@ -27,6 +34,11 @@ pub enum Dismissal {
     All,
     /// Those whose commands wait.
     Waiting,
+}
+
+/// Clients of other protocols have not spoken to this service.
+fn speaks_redis(client: &Client) -> bool {
+    client.has_spoken && client.origin != Origin::Internal
 }
 
 impl KvService {
@@ -65,13 +77,21 @@ impl KvService {
             Dismissal::All => client.topics.iter().all(|topic| topic.name != SWITCH_CHANNEL),
             Dismissal::Waiting => !client.slots.is_empty(),
         };
-        // Clients of other protocols have not spoken to this service.
-        let is_open =
-            |it: &Client| it.has_spoken && it.origin != Origin::Internal && it.phase == Phase::Open;
+        let is_open = |it: &Client| speaks_redis(it) && it.phase == Phase::Open;
         for id in self.find_clients(&|_, client| is_open(client) && is_meant(client)) {
             self.unsubscribe_all(id);
             self.client(id).phase = Phase::Finishing;
             self.list(id);
         }
+    }
+
+    /// The error for a command that has failed with `error`. A client that is being sent away may have missed
+    /// the announcement of the new primary, so it is told to ask, if the command can safely be repeated.
+    #[cold]
+    pub(super) fn redirect(&self, client: ClientId, error: Reply) -> Reply {
+        let Some(client) = self.clients.get(&client) else { return error };
+        let is_dismissed =
+            self.sentinel.is_used && speaks_redis(client) && client.phase == Phase::Finishing;
+        if is_dismissed && [NOT_EXECUTED, NOT_READ].contains(&error) { NOT_PRIMARY } else { error }
     }
 }

@@ -171,7 +171,7 @@ impl KvService {
             Err(WriteError::Unknown) => self.fail_reads_before(client, u64::MAX),
             Err(_) => {}
         }
-        let reply = result.unwrap_or_else(explain);
+        let reply = result.unwrap_or_else(|error| self.redirect(client, explain(error)));
         self.answer(client, number, reply.into());
     }
 

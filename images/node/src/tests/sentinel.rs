@@ -67,8 +67,12 @@ fn a_primary_that_is_cut_off_names_nobody_and_sends_its_clients_away() {
     assert_eq!(world.redis("SENTINEL get-master-addr-by-name coterie"), "*-1\r\n");
     assert!(world.redis("ROLE").contains("slave"));
 
-    let late = world.connect_many(RESP_PORT, 1)[0];
-    world.send(late, "GET a\r\n");
-    world.pass_ms(3_000);
-    assert!(world.send(late, "").starts_with("-CLUSTERDOWN") && world.is_closed(late));
+    // A client that has missed the announcement comes back to this node.
+    for command in ["GET a\r\n", "INCR a\r\n"] {
+        let late = world.connect_many(RESP_PORT, 1)[0];
+        world.send(late, command);
+        world.pass_ms(3_000);
+        let reply = world.send(late, "");
+        assert!(reply.starts_with("-READONLY") && world.is_closed(late), "{command}: {reply}");
+    }
 }
