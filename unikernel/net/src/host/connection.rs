@@ -163,6 +163,15 @@ impl Connection {
         socket.set_timeout(interval.map(|interval| interval * PROBES));
     }
 
+    /// Its timer has expired. If that is long ago, this machine was suspended and has sent no probes, so the
+    /// peer's silence means nothing.
+    pub(super) fn handle_timer(&mut self, due: Instant, now: Instant) {
+        self.due = None;
+        if now.as_micros() >= due.as_micros() + KEEP_ALIVE.total_micros() {
+            self.socket_mut().restart_timeout();
+        }
+    }
+
     /// Whether there is unread data or room for waiting output, or the end of the connection must be handled.
     pub(super) fn has_news(&self) -> bool {
         let socket = self.socket();

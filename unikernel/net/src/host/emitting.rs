@@ -19,7 +19,7 @@ impl HostStack {
         while let Some((due, id)) = self.timers.first().copied().filter(|(due, _)| *due <= now) {
             self.timers.remove(&(due, id));
             if let Some(connection) = self.connections.get_mut(&id) {
-                connection.due = None;
+                connection.handle_timer(due, now);
             } else if id == dhcp::TIMER {
                 self.run_dhcp(now);
             }

@@ -104,6 +104,21 @@ fn silent_peers_stay_and_vanished_ones_go() {
 }
 
 #[test]
+fn the_time_that_the_node_is_suspended_does_not_count_against_a_peer() {
+    for (is_large, seconds) in [(true, 31), (true, 50_000), (false, 181), (false, 50_000)] {
+        let (mut world, _, _) = connected(is_large);
+        world.now += Duration::from_secs(seconds);
+        world.pass_seconds(200);
+        assert_eq!(world.closed, 0, "{seconds} s");
+
+        world.loss = 1_000;
+        world.now += Duration::from_secs(seconds);
+        world.pass_seconds(182);
+        assert_eq!(world.stack.usage(), Capacity::default(), "{seconds} s");
+    }
+}
+
+#[test]
 fn the_end_of_a_download_waits_for_a_peer_that_pauses() {
     for has_closed in [false, true] {
         let (mut world, handle, id) = connected(true);
