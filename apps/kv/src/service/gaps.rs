@@ -7,7 +7,6 @@ use alloc::string::String;
 use base::{Duration, Instant, limits};
 
 use super::client::{Phase, State};
-use super::deadlines::NOT_READ;
 use super::index::{Cursor, Entry};
 use super::notify::{keyevent_prefix, keyspace_prefix};
 use super::subscriptions::Topic;
@@ -59,7 +58,7 @@ impl KvService {
         self.end_subscribers(Cursor::all(), &CUT_OFF);
         self.end_blocked();
         while let Some(Entry { client, number, .. }) = self.waiting.pop_first() {
-            self.end_read(client, number, NOT_READ.into());
+            self.fail_read(client, number);
         }
     }
 

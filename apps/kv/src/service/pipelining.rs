@@ -57,9 +57,16 @@ impl KvService {
             if slot
                 .is_some_and(|slot| matches!(slot.state, State::Reading(_) | State::Confirmed(_)))
             {
-                self.end_read(client, number, NOT_READ.into());
+                self.fail_read(client, number);
             }
         }
+    }
+
+    /// Ends a read that cannot be executed, with an error that lets its client repeat it.
+    #[cold]
+    pub(super) fn fail_read(&mut self, client: ClientId, number: u64) {
+        let reply = self.redirect(client, NOT_READ);
+        self.end_read(client, number, reply.into());
     }
 
     pub(super) fn end_read(

@@ -167,7 +167,7 @@ impl Connection {
     /// peer's silence means nothing.
     pub(super) fn handle_timer(&mut self, due: Instant, now: Instant) {
         self.due = None;
-        if now.as_micros() >= due.as_micros() + KEEP_ALIVE.total_micros() {
+        if now.since(due).as_micros() >= KEEP_ALIVE.total_micros() {
             self.socket_mut().restart_timeout();
         }
     }
