@@ -39,6 +39,8 @@ pub(crate) struct Workers {
     jobs: Vec<FinishedJob>,
     /// The processor that stands still.
     pub(crate) stalled: Option<usize>,
+    /// Whether finished jobs are not returned for now.
+    pub(crate) holds_jobs: bool,
 }
 
 impl Workers {
@@ -72,7 +74,9 @@ impl Workers {
 
     /// Lets the workers take their input and work. Returns the frames that they send themselves.
     pub(crate) fn step(&mut self, node: &mut Node, now: Instant) -> Vec<Vec<u8>> {
-        self.jobs.drain(..).for_each(|job| node.handle_job(job, now));
+        if !self.holds_jobs {
+            self.jobs.drain(..).for_each(|job| node.handle_job(job, now));
+        }
         let mut frames = Vec::new();
         for processor in (1..=self.shards.len()).chain([0]).filter(|it| self.stalled != Some(*it)) {
             let arrived = self.parcels.extract_if(.., |(_, to, _)| *to == processor);

@@ -30,6 +30,17 @@ fn is_crash(event: Event) -> bool {
     matches!(event, Event::Trapped | Event::Exited(1..) | Event::Failed(Exit::OutOfMemory))
 }
 
+/// What the logs say about a program that is stopped.
+fn stop_notice(of: &Assignment, exit: Exit, is_memory_recalled: bool) -> (Level, String) {
+    let (level, advice) = match exit {
+        Exit::Operator => (Level::Info, ""),
+        _ if is_memory_recalled => (Level::Warn, ", and the data needs its memory"),
+        _ if of.keeps_running() => (Level::Warn, ""),
+        _ => (Level::Warn, ", as no majority was in reach (see --without-majority)"),
+    };
+    (level, format!("stopped: it {exit}{advice}"))
+}
+
 impl Containers {
     /// Carries out an output of the scheduler.
     pub(super) fn obey(&mut self, output: Output, now: Instant) {
@@ -80,7 +91,9 @@ impl Containers {
     fn assign(&mut self, assignment: Assignment) {
         // The reason is in the log of its predecessor, if that still exists.
         let exit = self.scheduler.state().replica(&assignment.replica).and_then(|it| it.last_exit);
-        if let Some(exit) = exit.filter(|_| self.logs.get(assignment.origin).is_none()) {
+        let origin = assignment.origin;
+        let has_log = self.logs.get(origin).is_some() || self.runs.is_returning(origin);
+        if let Some(exit) = exit.filter(|_| !has_log) {
             let text = format!("starts again: it {exit}");
             self.logs.report(&assignment, Level::Info, &text, &mut self.outbox);
         }
@@ -88,19 +101,22 @@ impl Containers {
     }
 
     fn stop(&mut self, epoch: Epoch, reason: Option<Exit>, now: Instant) {
-        let run = self.runs.touch_epoch(epoch).map(|run| {
-            self.logs.take_output(run, &self.tunnels.program_ends);
-            &run.assignment
-        });
-        let assignment = run.or(self.assignments.iter().find(|it| it.epoch == epoch));
-        if let Some((assignment, exit)) = assignment.zip(reason) {
-            let (level, advice) = match exit {
-                Exit::Operator => (Level::Info, ""),
-                _ if self.memory.is_recalled => (Level::Warn, ", and the data needs its memory"),
-                _ if assignment.keeps_running() => (Level::Warn, ""),
-                _ => (Level::Warn, ", as no majority was in reach (see --without-majority)"),
-            };
-            let text = format!("stopped: it {exit}{advice}");
+        let notice =
+            |of: &Assignment| reason.map(|it| stop_notice(of, it, self.memory.is_recalled));
+        let assignment = match self.runs.touch_epoch(epoch) {
+            Some(run) if run.process.is_lent() => {
+                run.stop_notice = notice(&run.assignment);
+                None
+            }
+            Some(run) => {
+                self.logs.take_output(run, &self.tunnels.program_ends);
+                Some(&run.assignment)
+            }
+            None => self.assignments.iter().find(|it| it.epoch == epoch),
+        };
+        if let Some(assignment) = assignment
+            && let Some((level, text)) = notice(assignment)
+        {
             self.logs.report(assignment, level, &text, &mut self.outbox);
         }
         self.assignments.retain(|assignment| assignment.epoch != epoch);
@@ -125,9 +141,12 @@ impl Containers {
         (self.programs.has_work() || self.next_assignment().is_some()) && self.has_memory()
     }
 
-    /// The index of the first assignment that need not wait for an image that is being loaded.
+    /// The index of the first assignment that need not wait for an image that is being loaded, or for the
+    /// last output of its predecessor.
     fn next_assignment(&self) -> Option<usize> {
-        self.assignments.iter().position(|it| !self.programs.must_wait(&it.revision))
+        self.assignments.iter().position(|it| {
+            !self.programs.must_wait(&it.revision) && !self.runs.is_returning(it.origin)
+        })
     }
 
     /// Starts the next program, and does a part of loading others.

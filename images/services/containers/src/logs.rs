@@ -124,7 +124,7 @@ impl Logs {
         let previous = state.containers().values().filter_map(|it| it.previous);
         ended.extend(previous.filter(|it| is_here(it.node, it.origin)).map(|it| it.origin));
         // A replica that keeps running is missing from the state until its node has joined again.
-        kept.extend(runs.all().map(|run| run.assignment.origin));
+        kept.extend(runs.all().map(|run| run.assignment.origin).chain(runs.returning()));
         let mut bytes = 0;
         kept.extend(ended.into_iter().rev().take_while(|origin| {
             bytes += self.logs[origin].heap_bytes().max(CONTAINER_LOG_BYTES);

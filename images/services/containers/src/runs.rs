@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant, LiteMap};
+use log::Level;
 use sched::state::Exit;
 use sched::{Epoch, Event};
 use wasi::{Process, Program, Status};
@@ -47,6 +48,8 @@ pub(super) struct RunningReplica {
     pub(super) draining: usize,
     /// Set once the program has ended.
     pub(super) ending: Option<Termination>,
+    /// Why the program was stopped while it was lent. Its log gets this after its last output.
+    pub(super) stop_notice: Option<(Level, String)>,
     /// Since when a snapshot or a migration keeps the program from executing.
     pub(super) paused_at: Option<Instant>,
     /// Since when the program waits for its node to get the lease back.
@@ -87,6 +90,7 @@ impl RunningReplica {
             logged: 0,
             draining: 0,
             ending: None,
+            stop_notice: None,
             paused_at: None,
             suspended_at: None,
             is_listening: false,
@@ -284,6 +288,16 @@ impl RunningReplicas {
             self.reserved_bytes += run.assignment.memory_max_bytes();
             self.discarded.push((id, run));
         }
+    }
+
+    /// The first epochs of the replicas whose programs were discarded, but are still lent.
+    pub(super) fn returning(&self) -> impl Iterator<Item = Epoch> {
+        self.discarded.iter().map(|(_, run)| run.assignment.origin)
+    }
+
+    /// Whether a discarded program may still add to the log of the replica with this first epoch.
+    pub(super) fn is_returning(&self, origin: Epoch) -> bool {
+        self.returning().any(|it| it == origin)
     }
 
     /// The run of a process that has returned, if that run has been removed.

@@ -115,6 +115,9 @@ impl Containers {
         let deferred = run.process.take_back(process);
         end_turn(run, expense);
         self.logs.take_output(run, &self.tunnels.program_ends);
+        if let Some((level, text)) = run.stop_notice.take() {
+            self.logs.report(&run.assignment, level, &text, &mut self.outbox);
+        }
         let epoch = run.assignment.epoch;
         self.is_state_changed |= discarded.is_some();
         #[cfg(feature = "slicing")]

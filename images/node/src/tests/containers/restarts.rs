@@ -147,6 +147,30 @@ fn both_logs_say_why_a_replica_starts_again() {
 }
 
 #[test]
+fn the_last_output_from_a_worker_comes_before_the_restart() {
+    // Prints "H" once, and then "T" after each turn that is long enough for a worker.
+    let print = "(call $write (i32.const 1) (i32.const 100) (i32.const 1))
+        (loop $again (local.set $count (i32.const 100000))
+            (loop (br_if 0 (local.tee $count (i32.sub (local.get $count) (i32.const 1)))))
+            (call $write (i32.const 1) (i32.const 101) (i32.const 1)) (br $again))";
+    crate::tests::workers::QUEUES.set(Some(false));
+    let mut world = World::with_containers();
+    run(&mut world, "web", &server_with(200, "v1", print, ""), json!({ "ports": [] }));
+    world.pass_ms(100);
+    world.workers.holds_jobs = true;
+    world.pass_ms(100);
+    let before = log(&mut world, "web");
+    succeed(&mut world, "POST", "/v1/containers/web/restart?replica=1", b"");
+    world.pass_ms(2_500);
+    assert_eq!(log(&mut world, "web"), before);
+    world.workers.holds_jobs = false;
+    world.pass_ms(500);
+    let after = log(&mut world, "web");
+    let runs: Vec<_> = after.split("\ncoterie: stopped: it was restarted on request\n").collect();
+    assert_eq!(Vec::from_iter(runs.iter().map(|it| it.trim_end_matches('T'))), ["H", "H"]);
+}
+
+#[test]
 fn without_a_majority_a_replica_may_keep_serving_but_cannot_use_the_store() {
     let mut world = World::with_three_nodes();
     // Each answer has the error numbers of opening `kv/k` and `net/in`, counted from `0`.
