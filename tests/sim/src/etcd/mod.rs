@@ -31,6 +31,8 @@ pub(crate) use wire::Link;
 /// It takes several entries to put so many keys in order.
 const OLD_KEYS: usize = 600;
 const FLOOD_VALUE_BYTES: u64 = 1_000_000;
+/// The history may use all free capacity, so it only overflows with more old values than the store holds.
+const FLOOD_WAVES: usize = 5;
 
 counters! {
     /// What is counted.
@@ -174,13 +176,13 @@ impl Workload {
         if std::mem::take(&mut self.wants_old_keys) {
             return vec![(0..OLD_KEYS).fold("MSET".into(), |all, it| format!("{all} old{it} 1"))];
         }
-        // One revision deletes more than the history holds.
+        // Each wave fills a quarter of the store, and one revision deletes that.
         let values = 0..=self.oracle.machine().settings().store_bytes / 4 / FLOOD_VALUE_BYTES;
         let ebb = || values.clone().fold("DEL".into(), |all, it| format!("{all} flood{it}"));
         if self.flood_at.take_if(|at| *at <= now).is_some() {
             let flood =
                 values.clone().map(|it| format!("SETRANGE flood{it} {FLOOD_VALUE_BYTES} x"));
-            return flood.chain([ebb()]).collect();
+            return std::iter::repeat_n(flood.chain([ebb()]), FLOOD_WAVES).flatten().collect();
         }
         let key = ["keyA", "keyB"][prng.below(2) as usize];
         let value = now.as_millis();
