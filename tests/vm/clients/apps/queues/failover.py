@@ -58,10 +58,11 @@ class Run:
 
 
 def check(name: str, server: rig.Server, *, key: str, processes: int, pops: int) -> None:
-    """The workers have so many processes, and so many pops that lose a job if their reply is lost."""
+    """At least so many processes must get jobs. So many pops lose a job if their reply is lost."""
     run, spared = Run(name, server), [0, 1, 2]
     run.send_until(1)
     until("the workers have started", run.queue.reports)
+    started = run.queue.processes()
     for turn in range(1, 4):
         # The node that the clients use comes as early as possible.
         node = primary if (primary := server.primary()) in spared else spared[0]
@@ -70,17 +71,20 @@ def check(name: str, server: rig.Server, *, key: str, processes: int, pops: int)
     until("the queue is empty", lambda: rig.connect(server.endpoints[0]).llen(key) == 0)
     with suppress(AssertionError):
         until("all jobs are done", lambda: not run.missing(), 10)
+    same(run.queue.processes(), started)
     run.queue.stop()
     lost, reports = run.missing(), run.queue.reports()
     done = len(set(run.queue.jobs_done()))
     print(f"{name}: {done} jobs done, {len(lost)} lost, {len(reports) - done} repeated")
     print(f"{name}: {len(run.errors)} pushes failed: {set(run.errors)}")
     assert len(lost) <= 3 * pops, f"these jobs were lost: {lost}"
-    same(len({process for _, process in reports}), processes)
+    busy = {process for _, process in reports}
+    assert busy <= started and len(busy) >= processes, f"of {started}, these have run jobs: {busy}"
 
 
 def celery(server: rig.Server) -> None:
-    check("celery", server, key="celery", processes=2, pops=1)
+    # One process pops, and may pass every job to the same child.
+    check("celery", server, key="celery", processes=1, pops=1)
 
 
 def huey(server: rig.Server) -> None:

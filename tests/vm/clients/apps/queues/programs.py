@@ -78,6 +78,11 @@ class Queue:
     def jobs_done(self) -> list[int]:
         return sorted(number for number, _ in self.reports())
 
+    def processes(self) -> set[int]:
+        """The workers and their children."""
+        groups = ",".join(str(worker.pid) for worker in self.workers)
+        return set(map(int, subprocess.check_output(["pgrep", "--pgroup", groups]).split()))
+
     def stop(self) -> None:
         assert all(it.poll() is None for it in self.workers), f"a worker has ended: see {self.name}.log"
         for process in (*self.workers, self.producer):
