@@ -116,6 +116,7 @@ impl MemoryPlan {
         let large = large.saturating_sub(lacking(&plan).div_ceil(net::host::LARGE_BUFFERS_BYTES));
         plan.connections = ConnectionBudget::new(clients, large.max(LARGE_KEPT));
         plan.clients = plan.clients.saturating_sub(lacking(&plan)).max(ClientMemory::MIN.buffers);
+        plan.tracing = plan.tracing.reduced_by(lacking(&plan));
         let spare = heap_bytes.saturating_sub(needed);
         plan.writes = (plan.writes + spare).min(limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
@@ -233,7 +234,9 @@ mod tests {
         // The heap and the store of release 0.2.0 on a machine of 32 MiB.
         let heap = 24_215_552;
         let store = 3_828_759;
-        for growth in [0, 512 * KIB, MIB, MIB + 384 * KIB, MIB + 960 * KIB, 2 * MIB + 768 * KIB] {
+        for growth in
+            [0, 512 * KIB, MIB, MIB + 384 * KIB, MIB + 960 * KIB, 2 * MIB + 768 * KIB, 3_400 * KIB]
+        {
             let plan = MemoryPlan::of(heap - growth).expect("it is enough");
             assert!(plan.store >= store && plan.sum() + NODE_BYTES <= heap - growth, "{plan:?}");
         }

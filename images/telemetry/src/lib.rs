@@ -75,6 +75,11 @@ pub struct Instruments {
     pub backtrace: fn(&mut [u64]) -> usize,
 }
 
+/// A reduced budget still has room for several of the longest spans.
+const STORE_MIN_BYTES: usize = 8 * limits::TRACE_SPAN_MAX_BYTES;
+/// A reduced budget keeps half of the marks.
+const MARKS_MIN_BYTES: usize = 48 * 1_024;
+
 /// The memory of tracing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TraceBudget {
@@ -112,6 +117,19 @@ impl TraceBudget {
             watches: 256 * scale,
             imported_bytes: 96 * kib,
         }
+    }
+
+    /// This budget with up to `bytes` less. It keeps fewer finished spans, and then fewer marks.
+    pub fn reduced_by(mut self, mut bytes: usize) -> TraceBudget {
+        for (part, min) in [
+            (&mut self.tracer.store_bytes, STORE_MIN_BYTES),
+            (&mut self.marks_bytes, MARKS_MIN_BYTES),
+        ] {
+            let ceded = bytes.min(part.saturating_sub(min));
+            *part -= ceded;
+            bytes -= ceded;
+        }
+        self
     }
 
     /// The whole budget.
