@@ -4,9 +4,11 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use crate::{Cluster, TIMEOUT, wait};
+use anyhow::Context;
 pub use launcher::host::qmp::Monitor;
 use serde_json::json;
+
+use crate::{Cluster, TIMEOUT, wait};
 
 /// What a debugger sends to stop the machine.
 const INTERRUPT: u8 = 3;
@@ -17,9 +19,8 @@ const INTERRUPT: u8 = 3;
 /// If QEMU refuses the command or does not respond.
 pub fn set_link(cluster: &Cluster, node: u16, is_up: bool) -> anyhow::Result<()> {
     println!("qmp: the link of node {node} is up: {is_up}");
-    let path = cluster.folder().join(format!("node-{node}/qmp.sock"));
     let arguments = json!({ "name": "cluster", "up": is_up });
-    Monitor::connect(&path)?.execute("set_link", arguments).map(drop)
+    monitor(cluster, node)?.execute("set_link", arguments).map(drop)
 }
 
 /// QEMU's stub for debuggers, which can hold single processors of a node.
@@ -38,8 +39,7 @@ impl Debugger {
         let folder = tempfile::tempdir()?;
         let socket = folder.path().join("debugger");
         let line = format!("gdbserver unix:{},server=on,wait=off", socket.display());
-        let mut monitor =
-            Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
+        let mut monitor = monitor(cluster, node)?;
         monitor.execute("human-monitor-command", json!({ "command-line": line }))?;
         let mut debugger = Debugger { monitor, stub: UnixStream::connect(socket)? };
         debugger.stub.set_nonblocking(true)?;
@@ -86,8 +86,28 @@ fn packet(command: &str) -> Vec<u8> {
 /// # Errors
 /// If QEMU does not name its thread.
 pub fn first_processor_time(cluster: &Cluster, node: u16) -> anyhow::Result<Duration> {
-    let mut monitor = Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))?;
-    let thread = monitor.execute("query-cpus-fast", json!({}))?[0]["thread-id"].take();
+    let thread =
+        monitor(cluster, node)?.execute("query-cpus-fast", json!({}))?[0]["thread-id"].take();
     let counts = std::fs::read_to_string(format!("/proc/{thread}/schedstat"))?;
     Ok(Duration::from_nanos(counts.split(' ').next().unwrap_or_default().parse()?))
+}
+
+/// How often the emulator has dropped all translated code of a node, because its cache was full. It is 0 with
+/// KVM.
+///
+/// # Errors
+/// If QEMU does not tell.
+pub fn cache_flushes(cluster: &Cluster, node: u16) -> anyhow::Result<u64> {
+    let mut monitor = monitor(cluster, node)?;
+    if monitor.execute("query-kvm", json!({}))?["enabled"] == true {
+        return Ok(0);
+    }
+    let report = monitor.execute("human-monitor-command", json!({ "command-line": "info jit" }))?;
+    let mut lines = report.as_str().unwrap_or_default().lines();
+    let count = lines.find_map(|line| line.strip_prefix("TB flush count"));
+    Ok(count.with_context(|| format!("no count of flushes in {report}"))?.trim().parse()?)
+}
+
+fn monitor(cluster: &Cluster, node: u16) -> anyhow::Result<Monitor> {
+    Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))
 }

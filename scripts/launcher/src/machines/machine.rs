@@ -24,8 +24,9 @@ use crate::{Local, confinement, layout};
 pub const COUNT_INSTRUCTIONS: [&str; 4] =
     ["-icount", "shift=0,sleep=on,align=off", "-global", "x86_64-cpu.x2apic=off"];
 
-/// The cache for translated code, in MiB: enough for a small image.
-const TRANSLATION_CACHE_MIB: u32 = 32;
+/// The emulator's cache for translated code, in MiB. The host only provides the part that is used. When it is
+/// full, QEMU empties it, and a leader is then so slow for a moment that it may be replaced.
+const TRANSLATION_CACHE_MIB: u32 = 128;
 
 /// The oldest version of QEMU that is known not to [crash](crashes_with_messages).
 const QEMU_WITH_MESSAGES: (u32, u32) = (10, 0);

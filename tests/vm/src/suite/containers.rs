@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::traffic::Load;
-use harness::{Cluster, resp, wait};
+use harness::{Cluster, qmp, resp, wait};
 use serde_json::{Value, json};
 
 use super::{NODES, SERVER, World, require_guests, sizes};
@@ -104,6 +104,9 @@ fn misbehave(cluster: &Cluster) -> Result<()> {
     ensure!(cluster.proxy(1, "web", "/")?.status == 200, "the server does not answer");
     let snapshot = cluster.run_json(&["snapshot", "spin/3"])?;
     ensure!(snapshot["verified"] == true && snapshot["fuel"].as_u64() > Some(0), "{snapshot}");
+    for node in NODES {
+        ensure!(qmp::cache_flushes(cluster, node)? == 0, "the emulator's cache is too small");
+    }
     ensure!(cluster.raft(1)?["term"] == term, "there was an election");
     cluster.run(&["rm", "spin"]).map(drop)
 }
