@@ -108,6 +108,10 @@ pub fn cache_flushes(cluster: &Cluster, node: u16) -> anyhow::Result<u64> {
     Ok(count.with_context(|| format!("no count of flushes in {report}"))?.trim().parse()?)
 }
 
-fn monitor(cluster: &Cluster, node: u16) -> anyhow::Result<Monitor> {
+/// Connects to the monitor of a node.
+///
+/// # Errors
+/// If QEMU does not answer.
+pub fn monitor(cluster: &Cluster, node: u16) -> anyhow::Result<Monitor> {
     Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))
 }

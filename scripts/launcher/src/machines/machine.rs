@@ -26,7 +26,7 @@ pub const COUNT_INSTRUCTIONS: [&str; 4] =
 
 /// The emulator's cache for translated code, in MiB. The host only provides the part that is used. When it is
 /// full, QEMU empties it, and a leader is then so slow for a moment that it may be replaced.
-const TRANSLATION_CACHE_MIB: u32 = 128;
+pub const TRANSLATION_CACHE_MIB: u32 = 128;
 
 /// The oldest version of QEMU that is known not to [crash](crashes_with_messages).
 const QEMU_WITH_MESSAGES: (u32, u32) = (10, 0);

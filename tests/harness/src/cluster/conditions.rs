@@ -1,10 +1,9 @@
 //! What makes life hard for a cluster without being a failure.
 
 use anyhow::Result;
-use launcher::host::qmp::Monitor;
 use serde_json::json;
 
-use crate::{Cluster, threads};
+use crate::{Cluster, qmp, threads};
 
 /// Ten times slower than a hard disk.
 const SLOW_DISK_WRITES_PER_SECOND: u32 = 20;
@@ -56,11 +55,10 @@ impl Cluster {
 
     /// Lets the disk of a node complete so many writes per second; 0 ends the limit.
     pub fn limit_disk(&self, node: u16, writes_per_second: u32) -> Result<()> {
-        let path = self.folder().join(format!("node-{node}/qmp.sock"));
         let arguments = json!({
             "device": "disk", "iops_wr": writes_per_second,
             "iops": 0, "iops_rd": 0, "bps": 0, "bps_rd": 0, "bps_wr": 0,
         });
-        Monitor::connect(&path)?.execute("block_set_io_throttle", arguments).map(drop)
+        qmp::monitor(self, node)?.execute("block_set_io_throttle", arguments).map(drop)
     }
 }

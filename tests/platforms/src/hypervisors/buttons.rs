@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::leftovers;
-use harness::qmp::Monitor;
 use harness::threads::{self, Stop};
-use harness::{Cluster, ELECTION_WITHIN, wait};
+use harness::{Cluster, ELECTION_WITHIN, qmp, wait};
 use hostkit::clock;
 use serde_json::json;
 
@@ -60,7 +59,7 @@ pub fn of_leader(world: &mut World) -> Result<()> {
     let cluster = world.boot(&[])?;
     let leader = cluster.leader(None)?;
     let (process, follower) = (cluster.pid(leader)?, leader % 3 + 1);
-    let mut monitor = Monitor::connect(&cluster.folder().join(format!("node-{leader}/qmp.sock")))?;
+    let mut monitor = qmp::monitor(&cluster, leader)?;
     let write = |writer, stop: &Stop| longest_gap(&cluster, follower, writer, stop);
     let ((), gaps) = threads::during(0..4, write, || {
         wait::sleep(Duration::from_secs(1))?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use harness::qmp::Monitor;
 use harness::{Program, program, wait};
+use launcher::machines::machine::TRANSLATION_CACHE_MIB;
 use runner::needs::{require, require_file};
 
 /// From power on until a node serves, with UEFI on a busy host.
@@ -40,8 +41,9 @@ impl Guest {
     /// Runs QEMU in a folder with these further options. Of those that are given twice, it takes the last.
     pub fn start(folder: &Path, options: &str) -> Result<Guest> {
         let line = format!(
-            "-M q35 -accel tcg,tb-size=32 -cpu max -m 256 -nodefaults -no-user-config -display none \
-             -serial stdio -qmp unix:qmp.sock,server=on,wait=off -global virtio-net-pci.romfile= {options}"
+            "-M q35 -accel tcg,tb-size={TRANSLATION_CACHE_MIB} -cpu max -m 256 -nodefaults -no-user-config \
+             -display none -serial stdio -qmp unix:qmp.sock,server=on,wait=off \
+             -global virtio-net-pci.romfile= {options}"
         );
         println!("$ qemu-system-x86_64 {line}");
         let mut command = Command::new("qemu-system-x86_64");

@@ -2,26 +2,21 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use harness::machine::Machine;
 use harness::other_nodes;
-use harness::qmp::Monitor;
+use harness::qmp::{self, Monitor};
 use harness::{Cluster, ELECTION_WITHIN, Program, resp, wait};
 use redis::Connection;
 use runner::World;
 use serde_json::json;
 
-fn monitor_of(cluster: &Cluster, node: u16) -> PathBuf {
-    cluster.folder().join(format!("node-{node}/qmp.sock"))
-}
-
 /// Stops the leader while it has a lease on `old`. Returns it with a connection that it has accepted.
 fn stop_leader(cluster: &Cluster, old: &str) -> Result<(u16, Connection, Monitor)> {
     let leader = cluster.leader(None)?;
     cluster.write(leader, "x", old)?;
-    let mut monitor = Monitor::connect(&monitor_of(cluster, leader))?;
+    let mut monitor = qmp::monitor(cluster, leader)?;
     let mut connection = cluster.redis(leader)?;
     read_by_lease(cluster, leader, "x", old)?;
     resp::get(&mut connection, "x")?;
@@ -89,7 +84,7 @@ pub fn leader_saved(world: &mut World) -> Result<()> {
 fn first_answer(cluster: &Cluster, node: u16) -> Result<redis::RedisResult<redis::Value>> {
     let mut monitor = None;
     wait::until("it is restored", ELECTION_WITHIN, || {
-        let connected = monitor.insert(Monitor::connect(&monitor_of(cluster, node))?);
+        let connected = monitor.insert(qmp::monitor(cluster, node)?);
         let is_restored = connected.execute("query-status", json!({}))?["status"] == "paused";
         monitor.take_if(|_| !is_restored);
         Ok(is_restored)
