@@ -14,6 +14,9 @@ use crate::node::{RaftNode, Role};
 /// The context of probes. No read may use it.
 pub const PROBE: u64 = u64::MAX;
 
+/// So many entries are enough to see whether large ones hold up the log.
+const NEXT_ENTRIES: u64 = 64;
+
 /// The results of probes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Probes {
@@ -78,6 +81,12 @@ impl RaftNode {
         let Some(index) = index else { return };
         let Probes { answered, commit, .. } = self.probes;
         self.probes = Probes { answered: answered + 1, unanswered: 0, commit: commit.max(index) };
+    }
+
+    /// The size of the next few entries in this member's log that are not known to be committed, in bytes.
+    pub fn next_uncommitted_bytes(&self) -> usize {
+        let next = (1..=NEXT_ENTRIES).map(|offset| LogIndex(self.commit_index().0 + offset));
+        next.map_while(|index| Some(self.log.entry_in_memory(index)?.weight())).sum()
     }
 
     /// What shows whether this member keeps pace.

@@ -4,10 +4,15 @@
 //! So a deadline moves for as long as requests of the same kind succeed at this node. Without a majority none
 //! does, and all fail within [`limits::KV_ANSWER_WITHIN_MS`] and a few round trips.
 
-use base::{Duration, Instant, limits};
+use base::{Duration, Instant, LogIndex, limits};
 
 /// How long a write that has started may be overtaken by others. It is stuck then, and holds back later ones.
 pub const OVERTAKEN_MAX: Duration = Duration::from_secs(60);
+
+/// The slowest link or disk that a large write waits for. Its real progress is not known.
+const SLOWEST_BYTES_PER_MS: usize = 64;
+/// Smaller writes cross such a link or disk within the usual timeout.
+const LARGE_BYTES: usize = 64 * 1024;
 
 /// Requests that depend on the same things, so that the success of one is hope for the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +39,8 @@ pub struct Patience {
     progressed: [Option<Instant>; Work::COUNT],
     /// When each kind of work last failed, unless it has made progress since.
     failed: [Option<Instant>; Work::COUNT],
+    /// While large writes are under way: the commit index, and since when they have been waiting at it.
+    transfer: Option<(LogIndex, Instant)>,
 }
 
 impl Patience {
@@ -76,6 +83,22 @@ impl Patience {
         self.note_progress(Work::Read, now);
     }
 
+    /// Writes of so many `bytes` are on their way into the log behind `commit`. Large ones count as progress
+    /// for as long as a slow link or disk would need. Call this regularly, and only while there is a leader.
+    pub fn note_transfer(&mut self, bytes: usize, commit: LogIndex, now: Instant) {
+        if bytes < LARGE_BYTES {
+            self.transfer = None;
+            return;
+        }
+        let since = self.transfer.filter(|(index, _)| *index == commit).map_or(now, |(_, at)| at);
+        self.transfer = Some((commit, since));
+        // Of several writes, the first is committed before the others have arrived.
+        let needed_ms = bytes.min(limits::ETCD_REQUEST_MAX_BYTES) / SLOWEST_BYTES_PER_MS;
+        if now < since + Duration::from_millis(needed_ms as u64) {
+            self.note_late_progress(Work::Write, now);
+        }
+    }
+
     /// The deadline of a request has passed. Returns its next one, or `None` if it must fail.
     pub fn extend(&mut self, work: Work, now: Instant) -> Option<Instant> {
         let by_progress = self.progressed[work as usize].map(|at| at + self.timeout());
@@ -109,6 +132,22 @@ mod tests {
         patience.set_round_trip(Duration::from_millis(410), at(2_500));
         assert_eq!(patience.extend(Work::Read, at(2_650)), Some(at(5_200)));
         assert_eq!(patience.extend(Work::Read, at(5_200)), None);
+    }
+
+    #[test]
+    fn large_writes_wait_by_their_size_and_anew_after_each_commit() {
+        let mut patience = Patience::default();
+        let at = Instant::from_millis;
+        let mut deadline_after = |bytes, commit, ms| {
+            patience.note_transfer(bytes, LogIndex(commit), at(ms));
+            patience.extend(Work::Write, at(ms))
+        };
+        assert_eq!(deadline_after(LARGE_BYTES - 1, 1, 0), None);
+        assert_eq!(deadline_after(640_000, 1, 1_000), Some(at(3_650)));
+        assert_eq!(deadline_after(640_000, 1, 10_000), Some(at(12_650)));
+        assert_eq!(deadline_after(640_000, 1, 13_000), None);
+        assert_eq!(deadline_after(usize::MAX, 2, 14_000), Some(at(16_650)));
+        assert_eq!(deadline_after(usize::MAX, 2, 40_000), None);
     }
 
     #[test]

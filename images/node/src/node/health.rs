@@ -16,6 +16,17 @@ impl Node {
         }
     }
 
+    /// Lets the deadlines of writes allow for large ones, of this node or of others.
+    fn tell_coordinator_transfer(&mut self, now: Instant) {
+        if let Some((coordinator, member)) = self.state.coordinator_mut().zip(self.replica.member())
+            && member.raft.leader().is_some()
+            && self.monitor.is_connected()
+        {
+            let bytes = coordinator.write_bytes().max(member.raft.next_uncommitted_bytes());
+            coordinator.patience_mut().note_transfer(bytes, member.raft.commit_index(), now);
+        }
+    }
+
     /// Lets the monitor observe the node. Returns whether that has caused an output.
     pub(super) fn watch_health(&mut self, now: Instant) -> bool {
         let Some(raft) = self.replica.member().map(|member| &member.raft) else { return false };
@@ -28,6 +39,7 @@ impl Node {
         self.review_primary(now);
         // There may have been no coordinator yet when the round trip changed.
         self.tell_coordinator_round_trip(now);
+        self.tell_coordinator_transfer(now);
         if probes {
             self.replica.probe_leader();
         }

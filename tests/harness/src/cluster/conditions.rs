@@ -55,9 +55,23 @@ impl Cluster {
 
     /// Lets the disk of a node complete so many writes per second; 0 ends the limit.
     pub fn limit_disk(&self, node: u16, writes_per_second: u32) -> Result<()> {
+        self.throttle_disk(node, writes_per_second, 0)
+    }
+
+    /// Lets the disk of a node write so many bytes per second; 0 ends the limit.
+    pub fn limit_disk_bytes(&self, node: u16, bytes_per_second: u32) -> Result<()> {
+        self.throttle_disk(node, 0, bytes_per_second)
+    }
+
+    fn throttle_disk(
+        &self,
+        node: u16,
+        writes_per_second: u32,
+        bytes_per_second: u32,
+    ) -> Result<()> {
         let arguments = json!({
             "device": "disk", "iops_wr": writes_per_second,
-            "iops": 0, "iops_rd": 0, "bps": 0, "bps_rd": 0, "bps_wr": 0,
+            "iops": 0, "iops_rd": 0, "bps": 0, "bps_rd": 0, "bps_wr": bytes_per_second,
         });
         qmp::monitor(self, node)?.execute("block_set_io_throttle", arguments).map(drop)
     }

@@ -55,6 +55,23 @@ pub fn slow_disks(world: &mut World) -> Result<()> {
     cluster.expect(&others, "before", "1")
 }
 
+/// A large write takes longer than a small one may wait. It succeeds all the same.
+pub fn large_writes_on_slow_disks(world: &mut World) -> Result<()> {
+    let (cluster, leader, others) = boot(world)?;
+    cluster.write(leader, "before", "1")?;
+    (1..=3).try_for_each(|node| cluster.limit_disk_bytes(node, 250_000))?;
+    let (value, mut slowest) = ("x".repeat(1_000_000), Duration::ZERO);
+    for node in [leader, others[0], others[1]] {
+        let mut client = resp::connect(cluster.resp_port(node), Duration::from_secs(30))?;
+        let started = clock::now();
+        resp::set(&mut client, "large", &value).with_context(|| format!("node {node}"))?;
+        slowest = slowest.max(started.elapsed());
+    }
+    ensure!(slowest > Duration::from_secs(3), "the disks were not slow: {slowest:?}");
+    (1..=3).try_for_each(|node| cluster.limit_disk_bytes(node, 0))?;
+    cluster.expect(&[1, 2, 3], "large", &value)
+}
+
 /// The leader is paused. When it resumes, it still believes for a moment that it leads.
 pub fn leader_paused(world: &mut World) -> Result<()> {
     let (cluster, leader, others) = boot(world)?;

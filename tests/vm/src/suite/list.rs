@@ -80,6 +80,7 @@ pub const AREAS: &[Area] = &[
         full("damaged-everywhere", 120, damage::nowhere),
         full("absence", 120, absence::comes_back),
         default("slow-disk", 90, failures::slow_disks),
+        full("slow-disk-large", 120, failures::large_writes_on_slow_disks),
         full("slow-election", 90, hypervisors::machines::slow_disk).alone(),
         default("old-disk", 120, old_disks::yesterday),
         full("old-services", 120, old_disks::services),
