@@ -14,6 +14,9 @@ use crate::output::Output;
 use crate::workers::Lender;
 
 const SLICE_MAX: Duration = Duration::from_micros(limits::SLICE_MAX_US);
+const SLICE_STRETCHED_MAX: Duration = Duration::from_micros(limits::SLICE_STRETCHED_MAX_US);
+/// A slice is stretched to this many times the iteration before it.
+const ITERATIONS_PER_SLICE: u64 = 40;
 const SIMULATED_STEP: Duration =
     Duration::from_micros(limits::SLICE_MAX_US / Slice::SIMULATED_STEPS);
 
@@ -37,8 +40,9 @@ impl Node {
         now: Instant,
     ) {
         let Some(service) = self.slices.pop_front() else { return };
-        let min = Duration::from_nanos(took.as_nanos() / 2);
-        let max = due.map_or(SLICE_MAX, |due| due.since(now + took)).max(min).min(SLICE_MAX);
+        let min = Duration::from_nanos(took.as_nanos() / 2).min(SLICE_MAX);
+        let whole = took.times(ITERATIONS_PER_SLICE).clamp(SLICE_MAX, SLICE_STRETCHED_MAX);
+        let max = due.map_or(whole, |due| due.since(now + took)).clamp(min, whole);
         let slice = Slice { elapsed, has_input, min, max, free_workers: self.workers.free() };
         self.services.notify(ServiceId::new(service), Event::Slice(slice), now);
         self.pending = Pending::Anything;

@@ -17,7 +17,7 @@ pub(super) const INPUT_LEAD: Duration = Duration::from_millis(40);
 pub(super) const TIMER_LEAD: Duration = Duration::from_millis(10);
 /// The most of a slice that counts. A longer slice means that the host has taken the processor away, which is
 /// not the program's fault.
-const CHARGE_MAX: Duration = Duration::from_micros(2 * limits::SLICE_MAX_US);
+const CHARGE_MAX: Duration = Duration::from_micros(limits::SLICE_STRETCHED_MAX_US);
 /// With this request, which is the default, virtual time passes as fast as real time.
 const UNIT_CPU_MILLIS: u64 = 50;
 

@@ -19,6 +19,8 @@ pub const UPLOAD_IDLE_MAX_MS: u64 = 5_000;
 /// A slice of background work, such as a container's, ends after this time even if the node has nothing else
 /// to do.
 pub const SLICE_MAX_US: u64 = 2_000;
+/// On a slow machine, a slice may last this long, so that the event loop takes little of the time.
+pub const SLICE_STRETCHED_MAX_US: u64 = 2 * SLICE_MAX_US;
 
 /// The fuel of a container's slice where time does not pass by itself, as in the simulator.
 pub const CONTAINER_SLICE_FUEL: u64 = 20_000;

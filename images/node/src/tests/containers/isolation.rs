@@ -74,6 +74,8 @@ fn a_slice_ends_with_its_time_or_when_the_node_has_work() {
     for (case, step_us, has_input, took_us, due_us, expected) in [
         ("a fast host", 20, false, 0, 50_000, 100),
         ("a slow host", 5_000, false, 0, 50_000, 1),
+        ("a slow event loop", 20, false, 75, 50_000, 150),
+        ("a very slow event loop", 20, false, 1_000, 50_000, 200),
         ("a frame has arrived", 20, true, 0, 50_000, 1),
         ("a timer is near", 20, false, 100, 300, 10),
         ("the node is busy", 20, true, 800, 0, 20),
