@@ -1,5 +1,5 @@
 //! Finds and stops the processes of a test: the machines and the switch of a cluster have its folder as
-//! working directory, and all others are in the test's session. Names alone are never used.
+//! working directory, and all others are in the test's session or have its mark. Names alone are never used.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,6 +69,21 @@ pub fn in_session(leader: u32) -> Vec<Pid> {
     })
 }
 
+/// The environment variable that marks the processes of the test whose clusters have this prefix.
+pub fn mark(prefix: &str) -> (&'static str, &str) {
+    ("VM_TEST_MARK", prefix)
+}
+
+/// The processes that have inherited this [`mark`]. Unlike the session, it stays with a server that detaches.
+pub fn with_mark(prefix: &str) -> Vec<Pid> {
+    let (name, value) = mark(prefix);
+    let wanted = format!("{name}={value}");
+    select(|process| {
+        let variables = fs::read(process.join("environ")).unwrap_or_default();
+        variables.split(|byte| *byte == 0).any(|variable| variable == wanted.as_bytes())
+    })
+}
+
 fn select(is_wanted: impl Fn(&Path) -> bool) -> Vec<Pid> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
@@ -129,6 +144,17 @@ mod tests {
         assert_eq!(process_of("vm-test-17-b"), Some(17));
         assert_eq!(process_of("default"), None);
         assert_eq!(process_of("vm-test-x"), None);
+    }
+
+    #[test]
+    fn a_process_that_has_left_its_session_is_found_by_its_mark() {
+        let (own, other) = (name_of(std::process::id(), 1), name_of(std::process::id(), 10));
+        let mut detached = std::process::Command::new("setsid");
+        detached.args(["--fork", "sleep", "60"]).envs([mark(&other)]).status().unwrap();
+        wait::until("it is found", Duration::from_secs(10), || Ok(with_mark(&other).len() == 1))
+            .unwrap();
+        assert!(with_mark(&own).is_empty());
+        end("it exits", || with_mark(&other)).unwrap();
     }
 
     #[test]

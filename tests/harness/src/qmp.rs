@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 pub use launcher::host::qmp::Monitor;
+use launcher::layout;
 use serde_json::json;
 
 use crate::{Cluster, TIMEOUT, wait};
@@ -113,5 +114,5 @@ pub fn cache_flushes(cluster: &Cluster, node: u16) -> anyhow::Result<u64> {
 /// # Errors
 /// If QEMU does not answer.
 pub fn monitor(cluster: &Cluster, node: u16) -> anyhow::Result<Monitor> {
-    Monitor::connect(&cluster.folder().join(format!("node-{node}/qmp.sock")))
+    Monitor::connect(&cluster.folder().join(layout::qmp_socket(node).to_string()))
 }

@@ -172,8 +172,10 @@ impl RunningTest {
         command.args((tier == Tier::Release).then_some("--release"));
         // Only the last lines of a log are shown, and they must have the message of a panic.
         command.env("RUST_BACKTRACE", "0");
+        let prefix = leftovers::name_of(std::process::id(), lane);
+        command.envs([leftovers::mark(&prefix)]);
         let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
-        Ok(RunningTest { child, prefix: leftovers::name_of(std::process::id(), lane), log })
+        Ok(RunningTest { child, prefix, log })
     }
 
     /// Waits until the test ends, exceeds its time limit, or is interrupted.
@@ -197,7 +199,10 @@ impl RunningTest {
         let _ = self.child.kill();
         leftovers::end("the test's processes exit", || leftovers::in_session(self.child.id()))?;
         self.child.wait()?;
-        clusters_of(&self.prefix).iter().try_for_each(|cluster| take_down(cluster))
+        let taken_down = clusters_of(&self.prefix).iter().try_for_each(|it| take_down(it));
+        // The machines have the mark too, and `down` must stop them without help.
+        leftovers::end("detached servers exit", || leftovers::with_mark(&self.prefix))?;
+        taken_down
     }
 }
 
