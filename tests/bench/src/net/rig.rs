@@ -11,6 +11,7 @@ use harness::{Program, wait};
 use hostkit::{clock, interrupt};
 use launcher::console;
 use launcher::host::{process, qmp};
+use launcher::machines::machine::TRANSLATION_CACHE_MIB;
 use launcher::network::Bridge;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::Pid;
@@ -189,7 +190,8 @@ impl Rig {
         let (memory_mib, processors) = (guest.memory_mib(), guest.processors());
         let threads = if processors > 1 { "multi" } else { "single" };
         let mut command = Command::new("qemu-system-x86_64");
-        command.args(["-accel", &format!("tcg,thread={threads},tb-size=32"), "-cpu", "max"]);
+        let accelerator = format!("tcg,thread={threads},tb-size={TRANSLATION_CACHE_MIB}");
+        command.args(["-accel", &accelerator, "-cpu", "max"]);
         command.args(["-smp", &processors.to_string()]);
         command.args(["-m", &memory_mib.to_string(), "-M", "q35,memory-backend=m"]);
         let memory = format!("memory-backend-memfd,id=m,size={memory_mib}M,share=on");

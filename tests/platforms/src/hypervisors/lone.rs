@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::qmp;
 use harness::{Cluster, ELECTION_WITHIN, Program, wait};
+use launcher::machines::machine::TRANSLATION_CACHE_MIB;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -60,8 +61,8 @@ impl<'a> Lone<'a> {
         let clients = if clients.is_empty() { &user } else { clients };
         // Of options that are given twice, QEMU takes the last.
         let line = format!(
-            "-M {board} -accel tcg,tb-size=32 -cpu max -m 64 -kernel image -nodefaults -no-user-config \
-             -display none -serial stdio -qmp unix:qmp.sock,server=on,wait=off \
+            "-M {board} -accel tcg,tb-size={TRANSLATION_CACHE_MIB} -cpu max -m 64 -kernel image \
+             -nodefaults -no-user-config -display none -serial stdio -qmp unix:qmp.sock,server=on,wait=off \
              -global virtio-mmio.force-legacy=off -global virtio-net-pci.romfile= \
              -drive file=disk.img,format=raw,if=none,id=disk \
              -device virtio-blk-{bus},drive=disk{devices}{disk} \
