@@ -185,7 +185,7 @@ pub const AREAS: &[Area] = &[
         full("last-image", 120, removals::last_image),
         full("ship", 900, workloads::shipping::follows_the_guide).uses(&[LANGUAGES, SHIPPING, CLIENTS]),
         full("language-rust", 900, workloads::languages::rust).alone().uses(&[LANGUAGES]),
-        full("standard-interfaces", 600, workloads::interfaces::work).uses(&[LANGUAGES]),
+        full("standard-interfaces", 600, workloads::interfaces::work).alone().uses(&[LANGUAGES]),
         full("language-go", 900, workloads::languages::go).uses(&[LANGUAGES]),
         full("language-c", 900, workloads::languages::c).uses(&[LANGUAGES]),
         full("language-zig", 900, workloads::languages::zig).uses(&[LANGUAGES]),

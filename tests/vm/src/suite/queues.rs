@@ -17,6 +17,7 @@ const RELEASE_0_3: &str = "target/peers/coterie-c5d094d";
 #[rustfmt::skip]
 pub const TESTS: &[Test] = &[
     full("job-queues", 420, |world| etcd::application(world, "queues/jobs", &[]))
+        .alone()
         .uses(&[STORE_CLIENTS, PROGRAMS]),
     full("job-failover", 900, |world| etcd::application(world, "queues/failover", &[]))
         .uses(&[STORE_CLIENTS, PROGRAMS]),

@@ -49,9 +49,7 @@ def dramatiq_backlog(server: rig.Server) -> None:
     for number in range(BACKLOG):
         same(queue.ask(number), "ok")
     os.killpg(queue.workers[0].pid, signal.SIGCONT)
-    # How long it takes depends on the host, but the workers must never stall.
-    while (done := len(queue.reports())) < BACKLOG:
-        until("another job is done", lambda: len(queue.reports()) > done)
+    until("all jobs are done", lambda: len(queue.reports()) >= BACKLOG, 180)
     same(queue.jobs_done(), list(range(BACKLOG)))
     queue.stop()
 

@@ -4,13 +4,11 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::http::Client;
 use harness::{Cluster, resp, threads, wait};
-use hostkit::clock;
 use serde_json::{Value, json};
 
-use super::ensure_no_restart;
 use super::languages::{OUTPUT, TOOLCHAINS, install, section};
+use super::{ensure_no_restart, expect_answer};
 use crate::suite::migration::{WITHIN, nodes_of};
 use crate::suite::{World, tutorial};
 
@@ -110,13 +108,7 @@ fn listings_are_paged(cluster: &Cluster) -> Result<()> {
     let keys = (0..1_500).flat_map(|it| [format!("many*:{it}"), format!("many-more:{it}")]);
     let pairs: Vec<_> = keys.map(|key| (key, "")).collect();
     redis::cmd("MSET").arg(&pairs).exec(&mut cluster.redis(1)?)?;
-    // JavaScript takes seconds for so many strings under emulation.
-    let client = Client::new(cluster.mesh_port(1), WITHIN).with_host(CHECKS);
-    let started = clock::now();
-    let found = client.get("/list")?.ok()?;
-    println!("the listings took {:?}", started.elapsed());
-    ensure!(found == "[[1500,2],[1500,2]]", "the listings have {found} keys and pages");
-    Ok(())
+    expect_answer(cluster, CHECKS, "/list", "[[1500,2],[1500,2]]")
 }
 
 /// Each request adds 1 to a key and answers with the sum, while clients compete and a replica migrates.
