@@ -14,7 +14,7 @@ use crate::node::{RaftNode, Role};
 /// The context of probes. No read may use it.
 pub const PROBE: u64 = u64::MAX;
 
-/// So many entries are enough to see whether large ones hold up the log.
+/// How many entries after the commit index are examined to find large ones.
 const NEXT_ENTRIES: u64 = 64;
 
 /// The results of probes.

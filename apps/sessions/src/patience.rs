@@ -92,7 +92,7 @@ impl Patience {
         }
         let since = self.transfer.filter(|(index, _)| *index == commit).map_or(now, |(_, at)| at);
         self.transfer = Some((commit, since));
-        // Of several writes, the first is committed before the others have arrived.
+        // The next commit needs only one write, so the largest request bounds the wait.
         let needed_ms = bytes.min(limits::ETCD_REQUEST_MAX_BYTES) / SLOWEST_BYTES_PER_MS;
         if now < since + Duration::from_millis(needed_ms as u64) {
             self.note_late_progress(Work::Write, now);
