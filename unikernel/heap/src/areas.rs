@@ -14,9 +14,10 @@ use talc::base::{CHUNK_UNIT, Talc};
 use talc::source::{Manual, Source};
 
 use crate::TAG_BYTES;
+use crate::pages::{self, PAGE_BYTES, Pages, TRAILER_OFFSET, Trailer};
 
 /// Size and alignment of a span.
-const SPAN_BYTES: usize = 16 * 1024;
+pub(crate) const SPAN_BYTES: usize = 16 * 1024;
 /// The layout for allocating a span, without the tag that talc adds.
 const SPAN: Layout = match Layout::from_size_align(SPAN_BYTES - TAG_BYTES, SPAN_BYTES) {
     Ok(layout) => layout,
@@ -40,12 +41,15 @@ fn is_small(layout: Layout) -> bool {
 pub(crate) struct Areas {
     /// The area of the small blocks, which takes its memory from the area of the large ones.
     small: Talc<Spans, DefaultBinning>,
+    pages: Pages,
 }
 
 /// The area of the large blocks, and the positions of the spans in it.
-struct Spans {
-    large: Talc<Manual, DefaultBinning>,
-    /// A bitmap of spans, indexed by address.
+pub(crate) struct Spans {
+    pub(crate) large: Talc<Manual, DefaultBinning>,
+    /// The address after all of its memory.
+    end: usize,
+    /// A bitmap of the spans with a [`Trailer`], indexed by address.
     is_span: [u64; WINDOW_BYTES / SPAN_BYTES / 64],
     /// A longer one that takes its place.
     wide: Option<&'static mut [u64]>,
@@ -56,9 +60,8 @@ struct Spans {
 impl Areas {
     pub(crate) const fn new() -> Areas {
         let is_span = [0; WINDOW_BYTES / SPAN_BYTES / 64];
-        Areas {
-            small: Talc::new(Spans { large: Talc::new(Manual), is_span, wide: None, spare: None }),
-        }
+        let spans = Spans { large: Talc::new(Manual), end: 0, is_span, wide: None, spare: None };
+        Areas { small: Talc::new(spans), pages: Pages::new() }
     }
 
     /// See [`crate::Heap::widen`].
@@ -78,6 +81,7 @@ impl Areas {
         if unsafe { self.small.source.large.claim(start.as_ptr(), bytes) }.is_none() {
             return false;
         }
+        self.small.source.end = self.small.source.end.max(start.addr().get() + bytes);
         if !self.small.is_metadata_established() {
             // SAFETY: the size is not zero, and the memory is given to nobody else.
             unsafe {
@@ -90,8 +94,13 @@ impl Areas {
     }
 
     pub(crate) fn allocate(&mut self, layout: Layout) -> Option<NonNull<u8>> {
+        if (layout.align(), layout.size()) == (PAGE_BYTES, PAGE_BYTES)
+            && let Some(page) = self.pages.allocate(&mut self.small.source)
+        {
+            return Some(page);
+        }
         // SAFETY: nobody allocates nothing.
-        unsafe {
+        let block = unsafe {
             // If one area has no space for the block, the other may still have some.
             if is_small(layout) {
                 let block = self.small.allocate(layout);
@@ -100,7 +109,9 @@ impl Areas {
                 let block = self.small.source.large.allocate(layout);
                 block.or_else(|| self.small.try_allocate(layout))
             }
-        }
+        };
+        // The store takes back what containers have freed, although other pages keep their groups.
+        block.or_else(|| pages::fits(layout).then(|| self.pages.take_free()).flatten())
     }
 
     /// # Safety
@@ -108,7 +119,9 @@ impl Areas {
     pub(crate) unsafe fn deallocate(&mut self, block: NonNull<u8>, layout: Layout) {
         // SAFETY: as the caller says; the address tells which area it is from.
         unsafe {
-            if self.small.source.is_in_span(block) {
+            if let Some(group) = Pages::group_of(&mut self.small.source, block) {
+                self.pages.deallocate(&mut self.small.source, group, block);
+            } else if self.small.source.is_in_span(block) {
                 self.small.deallocate(block.as_ptr(), layout);
             } else {
                 self.small.source.large.deallocate(block.as_ptr(), layout);
@@ -134,7 +147,9 @@ impl Areas {
     ) -> bool {
         // SAFETY: as above.
         unsafe {
-            if self.small.source.is_in_span(block) {
+            if Pages::group_of(&mut self.small.source, block).is_some() {
+                size <= PAGE_BYTES
+            } else if self.small.source.is_in_span(block) {
                 self.small.try_realloc_in_place(block.as_ptr(), layout, size)
             } else {
                 self.small.source.large.try_realloc_in_place(block.as_ptr(), layout, size)
@@ -174,9 +189,36 @@ impl Spans {
             // SAFETY: the size is not zero.
             None => unsafe { self.large.allocate(SPAN) }?,
         };
+        // SAFETY: the small area gets only what comes before the trailer.
+        unsafe { self.mark(span, None) };
+        Some(span)
+    }
+
+    /// # Safety
+    /// The span is allocated, and nobody else uses its trailer until it is [unmarked](Spans::unmark).
+    pub(crate) unsafe fn mark(&mut self, span: NonNull<u8>, trailer: Trailer) {
+        // SAFETY: as the caller says.
+        unsafe { span.add(TRAILER_OFFSET).cast().write(trailer) };
         let (word, bit) = self.bit_of(span.addr().get());
         *word |= bit;
-        Some(span)
+    }
+
+    pub(crate) fn unmark(&mut self, address: usize) {
+        let (word, bit) = self.bit_of(address);
+        *word &= !bit;
+    }
+
+    /// The trailer of the first marked span among so many, from that of a block on.
+    #[inline(never)]
+    pub(crate) fn next_trailer(&mut self, block: NonNull<u8>, spans: usize) -> Trailer {
+        let first = block.addr().get() & !(SPAN_BYTES - 1);
+        let mut addresses = (first..self.end).step_by(SPAN_BYTES).take(spans);
+        let marked = addresses.find(|address| {
+            let (word, bit) = self.bit_of(*address);
+            *word & bit != 0
+        })?;
+        // SAFETY: `mark` has written it.
+        unsafe { block.as_ptr().with_addr(marked + TRAILER_OFFSET).cast::<Trailer>().read() }
     }
 
     fn release_spare(&mut self) {
@@ -202,7 +244,7 @@ unsafe impl Source for Spans {
     fn acquire<B: Binning>(talc: &mut Talc<Self, B>, _: Layout) -> Result<(), ()> {
         let span = talc.source.take().ok_or(())?;
         // SAFETY: the span was just taken from the large area for this.
-        unsafe { talc.claim(span.as_ptr(), SPAN.size()) }.map(|_| ()).ok_or(())
+        unsafe { talc.claim(span.as_ptr(), TRAILER_OFFSET) }.map(|_| ()).ok_or(())
     }
 
     unsafe fn resize(&mut self, free: *mut u8, end: *mut u8, is_all_free: bool) -> *mut u8 {
@@ -210,8 +252,7 @@ unsafe impl Source for Spans {
             return end;
         }
         let span = free.map_addr(|address| address & !(SPAN_BYTES - 1));
-        let (word, bit) = self.bit_of(span.addr());
-        *word &= !bit;
+        self.unmark(span.addr());
         self.release_spare();
         self.spare = NonNull::new(span);
         free

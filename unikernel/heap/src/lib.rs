@@ -1,10 +1,11 @@
 //! The heap of the image: an allocator with little fragmentation that reports its usage.
 //!
 //! It is based on [talc](https://docs.rs/talc), which merges neighbouring free blocks, so that memory can be
-//! reused for any size. Two things are added:
+//! reused for any size. Three things are added:
 //!
 //! - Small blocks are kept apart from large ones (`areas`), so that small long-lived blocks do not fragment
 //!   the space for large ones.
+//! - Whole pages are allocated in groups (`pages`), so that their alignment wastes next to nothing.
 //! - A few free small blocks of each size are cached (`cache`), because most allocations are small and
 //!   short-lived, and then take only twenty instructions.
 //!
@@ -15,6 +16,7 @@
 mod areas;
 mod arena;
 mod cache;
+mod pages;
 mod reserve;
 mod shared;
 

@@ -113,3 +113,44 @@ fn memory_may_lie_further_apart_than_4_gib() {
     }
     assert!(heap.allocate(layout(PART_BYTES / 2)).is_some(), "the free blocks have merged");
 }
+
+fn fill(heap: &mut Heap, layout: Layout) -> Vec<NonNull<u8>> {
+    let blocks: Vec<_> = std::iter::from_fn(|| heap.allocate(layout)).collect();
+    // SAFETY: each block has that many bytes. If one overlaps what the heap keeps, later calls fail.
+    blocks.iter().for_each(|block| unsafe { block.write_bytes(0xff, layout.size()) });
+    blocks
+}
+
+#[test]
+fn pages_waste_little_and_their_memory_serves_others_again() {
+    let (mut heap, page) = (heap(), Layout::from_size_align(4_096, 4_096).expect("it is a layout"));
+    let mut pages = fill(&mut heap, page);
+    assert!(pages.iter().all(|page| page.addr().get() % 4_096 == 0));
+    assert!(pages.len() * 4_096 > MEMORY_BYTES / 100 * 97, "{} pages", pages.len());
+
+    // One of two programs ends, whose pages alternate. The store takes their place with its small banks.
+    let mut numbers = 0..;
+    let freed: Vec<_> = pages.extract_if(.., |_| numbers.next().is_some_and(|it| it % 2 == 0)).collect();
+    // SAFETY: here and below, each was allocated with this layout.
+    freed.iter().for_each(|block| unsafe { heap.deallocate(*block, page) });
+    let banks = fill(&mut heap, layout(4_096));
+    assert!(banks.len() >= freed.len());
+    let small = fill(&mut heap, layout(100));
+
+    for (blocks, layout) in [(banks, layout(4_096)), (pages, page), (small, layout(100))] {
+        // SAFETY: as above.
+        blocks.into_iter().for_each(|block| unsafe { heap.deallocate(block, layout) });
+    }
+    assert_eq!(heap.status().in_use, 0);
+    assert!(heap.allocate(layout(MEMORY_BYTES / 100 * 99)).is_some(), "all groups are gone");
+}
+
+#[test]
+fn pages_fill_most_of_the_holes_between_banks_of_the_store() {
+    let (mut heap, bank) = (heap(), layout(256 << 10));
+    let banks = fill(&mut heap, bank);
+    // SAFETY: each was allocated with this layout.
+    let holes = banks.iter().step_by(2).map(|block| unsafe { heap.deallocate(*block, bank) }).count();
+    let pages = fill(&mut heap, Layout::from_size_align(4_096, 4_096).expect("it is a layout"));
+    assert!(pages.len() * 4_096 > holes * bank.size() / 100 * 91, "{} pages", pages.len());
+}
