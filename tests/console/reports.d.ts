@@ -9,7 +9,12 @@ type Gathered = { missing_nodes: number[]; truncated: boolean };
 type Attributes = { attributes: Record<string, unknown> };
 type Side = Numbers<"requests" | "errors" | "p99_us">;
 
-type ContainerSettings = { schedule?: string; outside_hosts?: string[]; resources: Numbers<"memory_bytes"> };
+type ContainerSettings = {
+  schedule?: string;
+  outside_hosts?: string[];
+  compile?: boolean;
+  resources: Numbers<"memory_bytes">;
+};
 type Usage = MaybeNumbers<"cpu_us" | "memory_bytes" | "instances">;
 type LogLine = Texts<"text" | "replica" | "key"> & MaybeTexts<"time" | "trace_id">;
 type Revision = Texts<"state" | "image"> & {

@@ -88,6 +88,7 @@ function summary(it, settings) {
     Schedule: settings?.schedule && data(settings.schedule),
     "Next run": it.next_run_at && new Date(it.next_run_at).toLocaleString(),
     "Outside hosts": settings?.outside_hosts && data(settings.outside_hosts.join(", ")),
+    Compiling: settings?.compile === false ? "off" : undefined,
   });
 }
 

@@ -67,6 +67,8 @@ pub struct Settings {
     pub processors_max: usize,
     /// The most processors that share the connections of the mesh.
     pub shards: usize,
+    /// Whether the node compiles the programs of containers to machine code.
+    pub compile: Compile,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
@@ -101,6 +103,18 @@ pub enum Reads {
     Index,
     /// The leader relies on the lease that a majority has granted, and on bounded clock drift.
     Lease,
+}
+
+/// When a node compiles the programs of containers to machine code. A container can forbid it in any case.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Compile {
+    /// Unless the processor is affected by Meltdown.
+    #[default]
+    Auto,
+    /// Even if the processor is affected by Meltdown.
+    On,
+    /// Never.
+    Off,
 }
 
 /// A routed network.

@@ -229,6 +229,7 @@ impl Machine {
             ring_size: base::limits::RING_SIZE,
             processors_max: base::limits::PROCESSORS_MAX,
             shards: 1,
+            compile: node::Compile::Auto,
             mtu: Settings::MTU_MAX,
             network: None,
             admission_timeout: self.tuning.admission_timeout,

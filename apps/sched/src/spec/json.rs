@@ -24,6 +24,9 @@ struct Document {
     resources: Resources,
     #[serde(skip_serializing_if = "Option::is_none")]
     instances: Option<u16>,
+    /// The default is left out, because the programs of earlier releases refuse unknown fields.
+    #[serde(skip_serializing_if = "is_true")]
+    compile: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<String>,
     /// Its default depends on `schedule`.
@@ -93,6 +96,10 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     T::deserialize(field).map(Some)
 }
 
+fn is_true(value: &bool) -> bool {
+    *value
+}
+
 fn defaults() -> Document {
     Document::new(None, Template::default(), Policy::default())
 }
@@ -149,6 +156,7 @@ impl Document {
             environment: to_map(template.environment),
             resources: Resources::new(&template.resources, template.cpu_limit_millis),
             instances: template.instances,
+            compile: template.compile,
             schedule: template.schedule,
             restart: Some(template.restart),
             ports: Some(template.ports),
@@ -209,6 +217,7 @@ impl Document {
             resources: resources.request(),
             cpu_limit_millis: resources.cpu_limit_millis,
             instances: self.instances,
+            compile: self.compile,
             constraints,
             restart: restart.unwrap_or(usual.restart),
             ports: ports.unwrap_or(usual.ports),

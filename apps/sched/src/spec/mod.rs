@@ -60,6 +60,8 @@ pub struct Template {
     /// The most instances with which a replica of an HTTP component serves requests at the same time. The
     /// default depends on the program.
     pub instances: Option<u16>,
+    /// Whether nodes may compile the program to machine code. Otherwise they only interpret it.
+    pub compile: bool,
     /// Where it may run.
     pub constraints: Constraints,
     /// What happens when the program ends.
@@ -92,6 +94,7 @@ const FLAGS: u8 =
     KEEPS_RUNNING | HAS_RESTART_AFTER | HAS_IDENTITY | HAS_CPU_LIMIT | HAS_INSTANCES | HAS_MORE;
 const HAS_OUTSIDE_HOSTS: u8 = 0x01;
 const HAS_SCHEDULE: u8 = 0x02;
+const IS_INTERPRETED: u8 = 0x04;
 
 /// The value of [`Template::cpu_limit_millis`] that lets a replica use all idle processor time.
 pub const NO_CPU_LIMIT: u32 = 0;
@@ -114,6 +117,7 @@ impl Template {
     pub(crate) fn latest_setting(&self) -> Option<&'static str> {
         let settings = [
             (self.instances.is_some(), "instances"),
+            (!self.compile, "compile"),
             (!self.outside_hosts.is_empty(), "outside_hosts"),
             (self.schedule.is_some(), "schedule"),
             (self.cpu_limit_millis.is_some(), "resources.cpu_limit_millis"),
@@ -135,6 +139,7 @@ impl Template {
     fn more_flags(&self) -> u8 {
         u8::from(!self.outside_hosts.is_empty()) * HAS_OUTSIDE_HOSTS
             + u8::from(self.schedule.is_some()) * HAS_SCHEDULE
+            + u8::from(!self.compile) * IS_INTERPRETED
     }
 
     fn write_more(&self, writer: &mut Writer<'_>) {
@@ -153,6 +158,7 @@ impl Template {
             self.outside_hosts = Codec::read(reader)?;
         }
         self.schedule = (flags & HAS_SCHEDULE != 0).then(|| Codec::read(reader)).transpose()?;
+        self.compile = flags & IS_INTERPRETED == 0;
         ensure(flags != 0 && flags == self.more_flags())
     }
 
@@ -223,6 +229,7 @@ impl Codec for Template {
             resources,
             cpu_limit_millis,
             instances,
+            compile: true,
             constraints,
             restart,
             ports,
@@ -248,6 +255,7 @@ impl Default for Template {
             resources: ResourceRequirement::of_replica(),
             cpu_limit_millis: None,
             instances: None,
+            compile: true,
             constraints: Constraints::default(),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],

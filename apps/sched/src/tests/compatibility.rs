@@ -16,16 +16,17 @@ use crate::state::{
 fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
     let sizes = [SMALL_IMAGE_MAX_BYTES, SMALL_IMAGE_MAX_BYTES + 1, u32::MAX];
     assert_eq!(sizes.map(|it| put_image("one", 1, it).extension().is_some()), [false, true, true]);
-    let mut wanted = [(); 5].map(|()| specification("one", 2));
+    let mut wanted = [(); 6].map(|()| specification("one", 2));
     wanted[1].template.without_majority = WithoutMajority::KeepRunning;
     wanted[2].template.check = Some(HealthCheck { restart_after: Some(3), ..Default::default() });
     wanted[3].template.cpu_limit_millis = Some(0);
     wanted[4].template.instances = Some(8);
+    wanted[5].template.compile = false;
     let puts =
         wanted.map(|specification| Command::PutContainer { name: name("web"), specification });
     assert_eq!(
         puts.each_ref().map(|it| it.fallback().is_some()),
-        [true, false, false, false, false]
+        [true, false, false, false, false, false]
     );
     for put in &puts {
         let mut bench = Bench::usual();
@@ -36,6 +37,18 @@ fn only_a_default_falls_back_and_only_an_accepted_command_extends() {
         assert!(bench.state.is_extended() && Command::decode(&put.encode()).as_ref() == Ok(put));
         bench.state.check_invariants();
     }
+}
+
+#[test]
+fn only_a_container_that_forbids_compiling_needs_the_latest_version() {
+    let forms = |compile| {
+        let mut specification = specification("one", 1);
+        specification.template.compile = compile;
+        let field = specification.to_json().get("compile").cloned();
+        (Command::PutContainer { name: name("web"), specification }.latest_extension(), field)
+    };
+    assert!(specification("one", 1).template.compile);
+    assert_eq!([true, false].map(forms), [(None, None), (Some("compile"), Some(false.into()))]);
 }
 
 /// The log is from a simulation with faults, migrations and updates. Release 0.2.0 has computed the digest.

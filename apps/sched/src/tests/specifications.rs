@@ -40,6 +40,7 @@ fn every_field_is_written_back() {
         json["resources"][field] = amount.into();
     }
     json["instances"] = 100.into();
+    json["compile"] = false.into();
     json["priority"] = 9.into();
     json["reserved"] = 2.into();
     json["placement"] = json!({
@@ -107,6 +108,7 @@ fn errors_name_the_field_and_the_problem() {
         ),
         (r#""instances": 0"#, "instances: must be between 1 and 100"),
         (r#""instances": 101"#, "instances: must be between 1 and 100"),
+        (r#""compile": "off""#, "compile: expected"),
         (r#""resources": {"tpus": 1}"#, "resources.tpus: unknown field"),
         (
             r#""resources": {"gpu_millis": 500}"#,

@@ -225,3 +225,14 @@ fn processors_can_be_limited_and_are_all_offered() {
     assert_eq!(offered("coterie.resources=bandwidth:1000").capacity.cpu_millis, 4_000);
     assert_eq!(offered("coterie.resources=cpu:1000").capacity.cpu_millis, 1_000);
 }
+
+#[test]
+fn compiling_is_automatic_unless_it_is_set_or_changed() {
+    let compile =
+        |words: &str| Settings::with_overrides(&[GOOD.into()], words).map(|it| it.compile);
+    assert_eq!(compile(""), Ok(Compile::Auto));
+    for (value, expected) in [("auto", Compile::Auto), ("on", Compile::On), ("off", Compile::Off)] {
+        assert_eq!(compile(&format!("coterie.compile={value}")), Ok(expected));
+    }
+    assert!(error_of("coterie.compile=yes").contains("auto, on or off"));
+}

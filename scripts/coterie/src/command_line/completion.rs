@@ -140,7 +140,7 @@ mod tests {
                 "--ca-file --context --endpoint --help --name --state --token-file --version --wipe",
             ),
             ("restore a --no", "--nodes"),
-            ("run a --no", "--no-move --no-port"),
+            ("run a --no", "--no-compile --no-move --no-port"),
             ("run ", ":files"),
             ("run a --without-majority ", "keep-running stop"),
             ("sc", "scale"),

@@ -27,6 +27,9 @@ pub(crate) struct Run {
     /// Requests that each replica of an HTTP component handles at a time (default 1; JavaScript: 8)
     #[arg(long, value_name = "N")]
     instances: Option<u16>,
+    /// Only interpret the program, and never compile it to machine code
+    #[arg(long)]
+    no_compile: bool,
     /// Memory of each replica, such as 2 or 512Ki (default: 1 to 64, depending on the program)
     #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
     memory: Option<u64>,
@@ -170,6 +173,7 @@ impl Run {
             "schedule": self.schedule,
             "replicas": self.replicas,
             "instances": self.instances,
+            "compile": self.no_compile.then_some(false),
             "priority": self.priority,
             "reserved": self.reserved,
             "restart": self.restart,
@@ -330,11 +334,12 @@ mod tests {
     fn the_options_of_run_are_a_specification() {
         let line = "run a.wasm --replicas 2 --cpu 3 --memory 4 --storage 5 --bandwidth 6 --gpu-share 250 \
             --gpu-model t4 --priority 7 --reserved 8 --group x --group y --partition 9 --label zone=a \
-            --label zone=b --strategy bin_pack --no-move --disruptions 0 --no-port --restart never --dry-run";
+            --label zone=b --strategy bin_pack --no-move --disruptions 0 --no-port --restart never --dry-run \
+            --no-compile";
         let run = run(line);
         let expected = json!({
             "image": "a", "arguments": [], "ports": [], "restart": "never", "replicas": 2, "priority": 7,
-            "reserved": 8,
+            "reserved": 8, "compile": false,
             "resources": {
                 "cpu_millis": 3, "memory_bytes": 4 << 20, "storage_bytes": 5 << 20,
                 "bandwidth_bytes_per_second": 6 << 10, "gpus": 1, "gpu_millis": 250,

@@ -91,6 +91,7 @@ mod tests {
     fn the_shortest_form_has_all_that_is_no_default() {
         for mut document in [
             json!({}),
+            json!({ "compile": false }),
             json!({ "check": {}, "environment": { "A": "" }, "replicas": 0 }),
             json!({ "ports": [], "placement": { "strategy": "best_fit" } }),
             json!({ "placement": { "groups": ["a"] }, "check": { "restart_after": 2 } }),
