@@ -50,10 +50,12 @@ pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
 pub use reports::clock_difference;
-pub use service::{BootDisk, FinishedJob, Identity, ImageSlot, Job, MachineArea, Nic, Offer, Stop};
+pub use service::{
+    BootDisk, Compile, FinishedJob, Identity, ImageSlot, Job, MachineArea, Nic, Offer, Stop,
+};
 pub use settings::{
-    Access, CHANGEABLE, Compile, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT,
-    Reads, Settings, SettingsError, Urls, image_has_setting, settings_marker,
+    Access, CHANGEABLE, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads,
+    Settings, SettingsError, Urls, image_has_setting, settings_marker,
 };
 pub use statistics::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};

@@ -20,7 +20,7 @@ use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
 use replica::admission::Founding;
-use service::Offer;
+use service::{Compile, Offer};
 use telemetry::Tracing;
 
 pub use access::{Access, Urls};
@@ -103,18 +103,6 @@ pub enum Reads {
     Index,
     /// The leader relies on the lease that a majority has granted, and on bounded clock drift.
     Lease,
-}
-
-/// When a node compiles the programs of containers to machine code. A container can forbid it in any case.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Compile {
-    /// Unless the processor is affected by Meltdown.
-    #[default]
-    Auto,
-    /// Even if the processor is affected by Meltdown.
-    On,
-    /// Never.
-    Off,
 }
 
 /// A routed network.

@@ -14,6 +14,7 @@ extern crate alloc;
 
 mod call;
 mod capability;
+mod compile;
 mod definition;
 mod effect;
 mod event;
@@ -48,6 +49,7 @@ pub use capability::{
     Loan, MachineEffect, MemoryEffect, MemoryEvent, NetworkEffect, NetworkEvent, SecretsEffect,
     SecretsEvent, SigningEffect, SigningEvent,
 };
+pub use compile::Compile;
 pub use definition::{Account, Capability, Definition, DiskLayout, VolumeDefinition};
 pub use effect::{Delivery, Effect, Owner};
 pub use event::{Event, Membership};

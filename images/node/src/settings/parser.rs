@@ -11,13 +11,11 @@ use net::addresses::Attachment;
 use netio::ZeroCopyPath;
 use replica::Beginning;
 use replica::admission::{ADMISSION_TIMEOUT, Founding};
-use service::Offer;
+use service::{Compile, Offer};
 use telemetry::{Collector, Sampling, Tracing};
 use trace::otlp::{Compression, Encoding};
 
-use super::{
-    Access, Compile, DNS_PORT, Network, Outside, Reads, Settings, SettingsError, Urls, names,
-};
+use super::{Access, DNS_PORT, Network, Outside, Reads, Settings, SettingsError, Urls, names};
 use crate::services::SERVICES;
 
 /// The address that QEMU's user network assigns to its guest.
@@ -164,7 +162,7 @@ impl Settings {
                 let count = value.parse().ok().filter(|it| (1..=limits::SHARDS_MAX).contains(it));
                 self.shards = count.ok_or("a number from 1 to 16")?;
             }
-            "coterie.compile" => self.compile = parse_compile(value)?,
+            "coterie.compile" => self.compile = Compile::parse(value).ok_or(Compile::SYNTAX)?,
             "coterie.mtu" => {
                 let is_valid = |mtu: &u16| (Settings::MTU_MIN..=Settings::MTU_MAX).contains(mtu);
                 self.mtu = value.parse().ok().filter(is_valid).ok_or("1280 to 1500 bytes")?;
@@ -218,15 +216,6 @@ fn parse_founding(value: &str) -> Result<Founding, &'static str> {
         "unanimous" => Ok(Founding::Unanimous),
         "command" => Ok(Founding::OnCommand),
         _ => Err("majority, unanimous or command"),
-    }
-}
-
-fn parse_compile(value: &str) -> Result<Compile, &'static str> {
-    match value {
-        "auto" => Ok(Compile::Auto),
-        "on" => Ok(Compile::On),
-        "off" => Ok(Compile::Off),
-        _ => Err("auto, on or off"),
     }
 }
 
