@@ -55,6 +55,8 @@ pub struct Hardware {
     pub fresh_bits: fn() -> Vec<u8>,
     /// What the machine offers for tracing, unless it is simulated.
     pub instruments: Option<Instruments>,
+    /// Where compiled programs run. Without them, all are interpreted.
+    pub sandboxes: Option<&'static dyn sandbox::Sandboxes>,
 }
 
 impl Hardware {
@@ -78,6 +80,7 @@ impl Hardware {
             random: Random::predictable(1),
             fresh_bits: Vec::new,
             instruments: None,
+            sandboxes: None,
         }
     }
 
@@ -147,6 +150,8 @@ impl Hardware {
                 offer: &settings.offer,
                 processors: self.processors,
                 shards: self.sharding.as_ref().map_or(0, |it| it.layout.workers),
+                sandboxes: self.sandboxes,
+                compile: settings.compile,
                 tracing: &settings.tracing,
                 outside: settings.outside.map(|it| it.address.into()),
                 resolvers: &settings.resolvers,

@@ -29,6 +29,10 @@ pub struct Start<'a> {
     pub processors: usize,
     /// The number of workers that have a [shard](crate::Shard), from processor 1 on.
     pub shards: usize,
+    /// Where machine code can run without being trusted, unless the machine is simulated.
+    pub sandboxes: Option<&'static dyn sandbox::Sandboxes>,
+    /// Whether those may be used for containers.
+    pub compile: crate::Compile,
     /// The node's settings for sampling and export.
     pub tracing: &'a Tracing,
     /// The node's address on the clients' network, if it has one.

@@ -259,6 +259,7 @@ impl Machine {
             random: Random::predictable(seed),
             fresh_bits: Vec::new,
             instruments: None,
+            sandboxes: None,
             boot: None,
             area: None,
             mac: [0; 6],

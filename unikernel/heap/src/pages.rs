@@ -66,7 +66,10 @@ impl Pages {
         if self.with_room.is_none() {
             // A node that needs few pages sets few aside.
             let most = (self.spans / 2).max(1);
-            SIZES.into_iter().filter(|spans| *spans <= most).find_map(|spans| self.add_group(area, spans));
+            SIZES
+                .into_iter()
+                .filter(|spans| *spans <= most)
+                .find_map(|spans| self.add_group(area, spans));
         }
         self.take_free()
     }
@@ -93,7 +96,13 @@ impl Pages {
             let start = area.large.allocate(Group::layout(spans))?;
             let last_span = start.add((spans - 1) * SPAN_BYTES);
             let header = last_span.add(SPAN_BYTES - PAGE_BYTES).cast::<Group>();
-            header.write(Group { start, spans, free: Group::all_pages(spans), previous: None, next: None });
+            header.write(Group {
+                start,
+                spans,
+                free: Group::all_pages(spans),
+                previous: None,
+                next: None,
+            });
             area.mark(last_span, Some(header));
             self.link(header);
         }
@@ -114,7 +123,12 @@ impl Pages {
     /// # Safety
     /// The page is from this group, and is not used any more.
     #[inline(never)]
-    pub(crate) unsafe fn deallocate(&mut self, area: &mut Spans, mut header: NonNull<Group>, page: NonNull<u8>) {
+    pub(crate) unsafe fn deallocate(
+        &mut self,
+        area: &mut Spans,
+        mut header: NonNull<Group>,
+        page: NonNull<u8>,
+    ) {
         // SAFETY: by the invariant, and as the caller says.
         unsafe {
             let Group { start, spans, free, .. } = *header.as_ref();
@@ -138,7 +152,8 @@ impl Pages {
         let next = self.with_room.replace(header);
         // SAFETY: by the invariant.
         unsafe {
-            (header.as_mut().previous, header.as_mut().next) = (None, next);
+            header.as_mut().previous = None;
+            header.as_mut().next = next;
             if let Some(mut next) = next {
                 next.as_mut().previous = Some(header);
             }

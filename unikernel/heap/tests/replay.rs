@@ -130,7 +130,8 @@ fn pages_waste_little_and_their_memory_serves_others_again() {
 
     // One of two programs ends, whose pages alternate. The store takes their place with its small banks.
     let mut numbers = 0..;
-    let freed: Vec<_> = pages.extract_if(.., |_| numbers.next().is_some_and(|it| it % 2 == 0)).collect();
+    let freed: Vec<_> =
+        pages.extract_if(.., |_| numbers.next().is_some_and(|it| it % 2 == 0)).collect();
     // SAFETY: here and below, each was allocated with this layout.
     freed.iter().for_each(|block| unsafe { heap.deallocate(*block, page) });
     let banks = fill(&mut heap, layout(4_096));
@@ -150,7 +151,8 @@ fn pages_fill_most_of_the_holes_between_banks_of_the_store() {
     let (mut heap, bank) = (heap(), layout(256 << 10));
     let banks = fill(&mut heap, bank);
     // SAFETY: each was allocated with this layout.
-    let holes = banks.iter().step_by(2).map(|block| unsafe { heap.deallocate(*block, bank) }).count();
+    let holes =
+        banks.iter().step_by(2).map(|block| unsafe { heap.deallocate(*block, bank) }).count();
     let pages = fill(&mut heap, Layout::from_size_align(4_096, 4_096).expect("it is a layout"));
     assert!(pages.len() * 4_096 > holes * bank.size() / 100 * 91, "{} pages", pages.len());
 }

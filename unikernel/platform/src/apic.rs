@@ -2,12 +2,15 @@
 //! enabled that of the first processor.
 
 use core::arch::x86_64::_mm_mfence;
+use core::sync::atomic::AtomicU64;
+use core::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Instant};
 use spin::Once;
 use x86_64::registers::model_specific::Msr;
 
 use crate::clock::{self, Clock};
+use crate::processors::{PROCESSORS_MAX, current};
 use crate::{calibration, interrupts};
 
 const APIC_BASE: u32 = 0x1b;
@@ -154,10 +157,34 @@ fn command(apic_id: u32, low: u32) {
 #[derive(Debug)]
 pub(crate) struct Timer {
     kind: Kind,
-    /// When it fires; `None` if it is not set.
-    fires_at: Option<Instant>,
-    /// The number of timer interrupts when it was set.
-    ticks: u64,
+}
+
+/// When the timer of a processor fires, in nanoseconds of the clock. Each has its own cache line.
+#[repr(align(64))]
+struct FiresAt(AtomicU64);
+
+const NEVER: u64 = u64::MAX;
+
+static FIRES_AT: [FiresAt; PROCESSORS_MAX] = [const { FiresAt(AtomicU64::new(0)) }; PROCESSORS_MAX];
+
+impl FiresAt {
+    fn own() -> &'static FiresAt {
+        &FIRES_AT[current::number() % PROCESSORS_MAX]
+    }
+
+    /// It is stored inverted, so that the table is all zeros in the image.
+    fn get(&self) -> Instant {
+        Instant::from_nanos(!self.0.load(Relaxed))
+    }
+
+    fn set(&self, nanos: u64) {
+        self.0.store(!nanos, Relaxed);
+    }
+}
+
+/// For the handler of the timer's interrupt.
+pub(crate) fn note_timer_fired() {
+    FiresAt::own().set(NEVER);
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -176,34 +203,42 @@ pub(crate) fn divert_timer(vector: u8) {
     write(Register::TimerVector, read(Register::TimerVector) & !0xff | u32::from(vector));
 }
 
-/// Makes the timer of the first processor fire after this time, if there is a [`Timer`]. That only notices
-/// the change if an interrupt is counted as well.
+/// Makes the timer of this processor fire after this time, if any processor has a [`Timer`].
 pub(crate) fn fire_in(span: Duration) {
     let clock = Clock::new();
     let now = clock.now();
     KIND.get().inspect(|kind| kind.set(now + span, now, &clock));
 }
 
+/// As [`fire_in`], unless it fires by then anyway.
+pub(crate) fn fire_within(span: Duration) {
+    // Making a clock takes a division.
+    static CLOCK: Once<Clock> = Once::new();
+    if FiresAt::own().get() > CLOCK.call_once(Clock::new).now() + span {
+        fire_in(span);
+    }
+}
+
+/// Sets up the timer of a further processor like that of the first, whether or not it has a [`Timer`].
+pub(crate) fn share_timer_settings() {
+    KIND.get().inspect(|kind| kind.configure());
+}
+
 impl Timer {
     /// The timer of this processor. It is not set yet.
     pub(crate) fn new() -> Timer {
-        let vector = interrupts::VECTOR_TICK;
         let has_deadline =
             raw_cpuid::CpuId::new().get_feature_info().is_some_and(|info| info.has_tsc_deadline());
         let kind = if has_deadline {
-            write(Register::TimerVector, TIMER_TSC_DEADLINE | u32::from(vector));
-            // SAFETY: the fence orders the memory-mapped write above before writes to the deadline's MSR
-            // (Intel SDM volume 3, 12.5.4.1).
-            unsafe { _mm_mfence() };
             Kind::TscDeadline
         } else {
             let ticks_per_ms = Timer::calibrate();
             write(Register::TimerInitialCount, 0);
-            write(Register::TimerVector, u32::from(vector));
             Kind::Countdown { ticks_per_ms }
         };
+        kind.configure();
         KIND.call_once(|| kind);
-        Timer { kind, fires_at: None, ticks: interrupts::ticks() }
+        Timer { kind }
     }
 
     /// Measures its rate.
@@ -218,26 +253,31 @@ impl Timer {
 
     /// Makes the timer fire once, at `deadline` or earlier. It fires early if the deadline is too far away.
     pub(crate) fn fire_by(&mut self, deadline: Instant, clock: &Clock) {
-        let ticks = interrupts::ticks();
-        if self.ticks != ticks {
-            self.ticks = ticks;
-            self.fires_at = None;
-        }
-        let now = clock.now();
+        let (at, now) = (FiresAt::own().get(), clock.now());
         // A timer that fires too early costs more than setting it again. If it fires in the second half of
         // the remaining time, a heartbeat usually arrives before, which is another opportunity to set it.
-        let serves = |at: Instant| at <= deadline && at.since(now).times(2) >= deadline.since(now);
-        if self.fires_at.is_some_and(serves) {
-            return;
+        if at > deadline || at.since(now).times(2) < deadline.since(now) {
+            self.kind.set(deadline, now, clock);
         }
-        self.fires_at = Some(deadline);
-        self.kind.set(deadline, now, clock);
     }
 }
 
 impl Kind {
+    fn configure(self) {
+        let vector = u32::from(interrupts::VECTOR_TICK);
+        if let Kind::Countdown { .. } = self {
+            write(Register::TimerDivide, DIVIDE_BY_1);
+            return write(Register::TimerVector, vector);
+        }
+        write(Register::TimerVector, TIMER_TSC_DEADLINE | vector);
+        // SAFETY: the fence orders the memory-mapped write above before writes to the deadline's MSR
+        // (Intel SDM volume 3, 12.5.4.1).
+        unsafe { _mm_mfence() };
+    }
+
     #[inline(always)]
     fn set(self, deadline: Instant, now: Instant, clock: &Clock) {
+        FiresAt::own().set(deadline.as_nanos());
         match self {
             Kind::TscDeadline => {
                 // SAFETY: the MSR exists, as the processor said.

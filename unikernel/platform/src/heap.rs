@@ -2,8 +2,11 @@
 //!
 //! It has memory before the kernel runs, and is used by the kernel as well.
 
+use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::alloc::{GlobalAlloc, Layout};
 use core::cell::UnsafeCell;
+use core::mem::MaybeUninit;
 use core::ptr::{NonNull, null_mut};
 use core::time::Duration;
 
@@ -88,6 +91,13 @@ pub(crate) fn add_standby() -> usize {
     let clock = || Duration::from_nanos(Clock::new().now().as_nanos());
     with_heap(|heap| heap.add_standby(bytes, clock));
     bytes
+}
+
+/// Memory that is never freed; `None` if there is not enough.
+pub(crate) fn permanent(bytes: usize) -> Option<&'static mut [MaybeUninit<u8>]> {
+    let mut memory = Vec::<u8>::new();
+    memory.try_reserve_exact(bytes).ok()?;
+    Some(Box::leak(Box::new(memory)).spare_capacity_mut())
 }
 
 /// See [`heap::Heap::widen`].

@@ -27,7 +27,7 @@ pub fn choose() {
 }
 
 /// Enables the registers of AVX2 on this processor, if it has them. Nothing needs to save them: there is one
-/// task, and interrupts only arrive while it halts.
+/// task, and no handler of an interrupt uses them.
 pub(crate) fn enable_avx2() -> bool {
     let cpuid = CpuId::new();
     // QEMU's translator hangs a processor that enables XSAVE without XSAVEOPT. Real ones with AVX2 have both.

@@ -1,19 +1,21 @@
 //! Interrupt handling. Interrupts only wake the processor, which then polls the devices.
 //!
 //! The kernel's interrupt table is copied, and only our vectors and the processor's exceptions are replaced.
-//! An exception is a bug: it is reported, and ends the machine.
+//! An exception in ring 0 is a bug: it is reported, and ends the machine.
 //!
 //! All processors share the table, and each has its own counters.
 
+use alloc::boxed::Box;
 use core::fmt::Write;
 use core::sync::atomic::{AtomicU64, Ordering};
 
 use spin::Once;
-use x86_64::structures::idt::{InterruptDescriptorTable, InterruptStackFrame};
+use x86_64::structures::idt::{InterruptDescriptorTable, InterruptStackFrame, PageFaultErrorCode};
 use x86_64::{instructions, set_general_handler};
 
 use crate::power::{self, Exit};
 use crate::processors::{PROCESSORS_MAX, current, failure};
+use crate::ring3::switch;
 use crate::screen::Everywhere;
 use crate::{apic, ioapic, trial, watchdog};
 
@@ -38,6 +40,13 @@ pub(crate) const VECTOR_SPURIOUS: u8 = 0x7f;
 /// The task priority that masks devices and calls: the upper four bits of their vectors are not above it.
 const PRIORITY_DEVICES: u8 = VECTOR_CALL >> 4;
 const _: () = assert!(PRIORITY_DEVICES < VECTOR_TICK >> 4);
+
+/// The index of the stack for interrupts that can come while the stack pointer is that of ring 3.
+pub(crate) const UNMASKABLE_STACK: u16 = 2;
+
+const NMI: u8 = 2;
+const PAGE_FAULT: u8 = 14;
+const MACHINE_CHECK: u8 = 18;
 
 /// The interrupt line of COM1.
 const LINE_COM1: u32 = 4;
@@ -161,6 +170,29 @@ pub(crate) fn join() {
     TABLE.get().expect("the first processor has installed them").load();
 }
 
+/// Installs the handlers for a processor that runs code in ring 3, and has an [`UNMASKABLE_STACK`].
+pub(crate) fn expect_ring_3() {
+    static WITH_RING_3: Once<&InterruptDescriptorTable> = Once::new();
+    let table = WITH_RING_3.call_once(|| {
+        let table = Box::leak(Box::new(TABLE.get().expect("they are installed").clone()));
+        // SAFETY: the handlers have the right types, and the task state has these stacks.
+        unsafe {
+            table.page_fault.set_handler_fn(page_fault).set_stack_index(0);
+            let addresses =
+                [table.non_maskable_interrupt.handler_addr(), table.debug.handler_addr()];
+            table
+                .non_maskable_interrupt
+                .set_handler_addr(addresses[0])
+                .set_stack_index(UNMASKABLE_STACK);
+            table.debug.set_handler_addr(addresses[1]).set_stack_index(UNMASKABLE_STACK);
+            let address = table.machine_check.handler_addr();
+            table.machine_check.set_handler_addr(address).set_stack_index(UNMASKABLE_STACK);
+        }
+        table
+    });
+    table.load();
+}
+
 fn own_counts() -> &'static Counts {
     &COUNTS[current::number() % PROCESSORS_MAX]
 }
@@ -187,7 +219,7 @@ pub fn serial() -> u64 {
 }
 
 /// Number of timer interrupts of this processor.
-pub(crate) fn ticks() -> u64 {
+fn ticks() -> u64 {
     own_counts().ticks.load(Ordering::Relaxed)
 }
 
@@ -216,21 +248,34 @@ unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
     table[VECTOR_CALL].set_handler_fn(wake);
 }
 
-extern "x86-interrupt" fn tick(_frame: InterruptStackFrame) {
+extern "x86-interrupt" fn tick(frame: InterruptStackFrame) {
+    switch::begin_handler(&frame);
     own_counts().ticks.fetch_add(1, Ordering::Relaxed);
+    apic::note_timer_fired();
     apic::end_of_interrupt();
+    switch::handle_tick(&frame);
 }
 
 extern "x86-interrupt" fn watched_tick(frame: InterruptStackFrame) {
+    switch::begin_handler(&frame);
     COUNTS[0].ticks.fetch_add(1, Ordering::Relaxed);
+    apic::note_timer_fired();
     watchdog::handle_timer(frame.instruction_pointer.as_u64());
     apic::end_of_interrupt();
+    switch::handle_tick(&frame);
+}
+
+extern "x86-interrupt" fn page_fault(mut frame: InterruptStackFrame, code: PageFaultErrorCode) {
+    if !switch::handle_page_fault(&mut frame) {
+        exception(frame, PAGE_FAULT, Some(code.bits()));
+    }
 }
 
 /// It must not be acknowledged.
 extern "x86-interrupt" fn spurious(_frame: InterruptStackFrame) {}
 
-extern "x86-interrupt" fn wake(_frame: InterruptStackFrame) {
+extern "x86-interrupt" fn wake(frame: InterruptStackFrame) {
+    switch::begin_handler(&frame);
     own_counts().devices.fetch_add(1, Ordering::Relaxed);
     apic::end_of_interrupt();
 }
@@ -250,7 +295,10 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
 
 /// Reports an exception of the processor, and ends the machine.
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
-    const NMI: u8 = 2;
+    switch::begin_unmaskable_handler();
+    if !matches!(vector, NMI | MACHINE_CHECK) {
+        switch::handle_exception(&frame);
+    }
     let place = frame.instruction_pointer.as_u64();
     if vector == NMI && current::is_first() {
         failure::take_over();
@@ -282,8 +330,8 @@ fn exception_name(vector: u8) -> &'static str {
         8 => "double fault",
         12 => "stack fault",
         13 => "general protection",
-        14 => "page fault",
-        18 => "machine check",
+        PAGE_FAULT => "page fault",
+        MACHINE_CHECK => "machine check",
         _ => "see Intel SDM volume 3, table 6-1",
     }
 }

@@ -6,7 +6,8 @@
 //!
 //! The node runs to completion as the kernel's first and only task, with interrupts disabled; they are only
 //! enabled while [`idle::Idle::wait`] has halted the processor, and do nothing but wake it. Only the
-//! [`watchdog`] interrupts its work. Further [`processors`] run in the same way, but without the kernel.
+//! [`watchdog`] interrupts its work, except in [`ring3`]. Further [`processors`] run in the same way, but
+//! without the kernel.
 #![no_std]
 #![feature(abi_x86_interrupt)]
 
@@ -36,6 +37,7 @@ mod paging;
 pub mod pci;
 pub mod power;
 pub mod processors;
+pub mod ring3;
 mod rtc;
 pub mod screen;
 pub mod serial;

@@ -68,7 +68,7 @@ impl Watchdog {
         }
         SOURCE.store(TIMER, SeqCst);
         apic::divert_timer(interrupts::VECTOR_WATCHDOG);
-        // The first interrupt tells the idle loop that its deadline is no longer set.
+        // From its first interrupt on, the timer is always set.
         apic::fire_in(Duration::from_nanos(0));
         interrupts::admit_only_timer();
         Watchdog { move_at: None }

@@ -23,6 +23,8 @@ pub struct Rate {
 pub struct Usage {
     /// Fuel for its instructions and its calls.
     pub fuel: u64,
+    /// The part of that fuel which compiled code has used on this machine.
+    pub compiled_fuel: u64,
     /// The written chunks of its memory.
     pub memory_bytes: u64,
     /// Its globals and tables.
@@ -52,6 +54,8 @@ pub(crate) struct Meter {
     pub(crate) bandwidth: Bucket,
     /// The fuel of the instructions of all instances that the process has had. It is saved with those.
     pub(crate) instruction_fuel: u64,
+    /// The part of that which compiled code has used. It is not saved.
+    pub(crate) compiled_fuel: u64,
     /// The fuel of calls.
     pub(crate) call_fuel: u64,
     pub(crate) bytes_in: u64,

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::Instant;
-use wasm::{CHUNK_BYTES, StackFrame, Stop, Trap};
+use wasm::{CHUNK_BYTES, CodeCache, StackFrame, Stop, Trap};
 
 use crate::config::{Config, StartError};
 use crate::exchange::Exchange;
@@ -73,6 +73,8 @@ pub struct Process {
     /// The index of the worker whose turn it is.
     pub(crate) current: usize,
     pub(crate) system: System,
+    /// Invariant: all workers use it.
+    pub(crate) code: Option<Arc<CodeCache>>,
 }
 
 impl Process {
@@ -91,7 +93,7 @@ impl Process {
         let mut workers = Vec::new();
         heap::push_exactly(&mut workers, first.map_err(StartError::Instance)?)?;
         let system = System::new(&program, config, seed, now)?;
-        Ok(Process { program, workers, current: 0, system })
+        Ok(Process { program, workers, current: 0, system, code: None })
     }
 
     /// Gives a process that has not run yet its own copy of a secret, as `/run/secrets/NAME`.
@@ -120,6 +122,25 @@ impl Process {
             self.system.meter.cpu.spend(self.fuel_used() - before);
         }
         self.status()
+    }
+
+    /// Lets all of its instances [use compiled code](wasm::Instance::use_code), or stops that.
+    ///
+    /// # Panics
+    /// If the cache is for another module.
+    pub fn use_code(&mut self, cache: Option<Arc<CodeCache>>) {
+        self.workers.iter_mut().for_each(|worker| worker.instance.use_code(cache.as_ref()));
+        self.code = cache;
+    }
+
+    /// Whether it has a cache for compiled code.
+    pub fn has_code(&self) -> bool {
+        self.code.is_some()
+    }
+
+    /// What it runs.
+    pub fn program(&self) -> &Program {
+        &self.program
     }
 
     /// Gives fuel back to the CPU limit, for work that took less time than its fuel stands for. The fuel
@@ -234,12 +255,18 @@ impl Process {
         self.system.meter.fuel_used()
     }
 
+    /// See [`Usage::compiled_fuel`].
+    pub fn compiled_fuel(&self) -> u64 {
+        self.system.meter.compiled_fuel
+    }
+
     /// What it has used. This visits its descriptors, streams and inodes.
     pub fn usage(&self) -> Usage {
         let meter = &self.system.meter;
         let exchanges: usize = self.workers.iter().map(|it| it.task.exchange.heap_bytes()).sum();
         Usage {
             fuel: self.fuel_used(),
+            compiled_fuel: meter.compiled_fuel,
             memory_bytes: self.workers.iter().map(Worker::written_bytes).sum(),
             table_bytes: self.workers.iter().map(Worker::table_bytes).sum(),
             file_bytes: (self.system.files.blocks.used() * CHUNK_BYTES) as u64,

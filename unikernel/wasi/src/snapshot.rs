@@ -164,7 +164,7 @@ impl Restorer {
         let mut task = Task::default();
         let system = System::load(l, &mut task, files, &limits, now);
         l.outcome()?;
-        let mut process = Process { program, workers, current: 0, system: system? };
+        let mut process = Process { program, workers, current: 0, system: system?, code: None };
         if has_pool {
             process.load_pool(l)?;
             l.outcome()?;

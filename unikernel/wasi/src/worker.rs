@@ -131,7 +131,8 @@ impl Worker {
 
     /// Executes instructions for this much fuel, or does one step of a call.
     pub(crate) fn step(&mut self, program: &Program, system: &mut System, fuel: u64) {
-        let fuel_before = self.instance.fuel_used();
+        let (fuel_before, compiled_before) =
+            (self.instance.fuel_used(), self.instance.compiled_fuel());
         match (self.phase, self.instance.status()) {
             (Phase::Exiting(_), _) => self.enter_call(program, system, None),
             (_, Stop::HostCall { import }) => self.enter_call(program, system, Some(import)),
@@ -146,6 +147,7 @@ impl Worker {
             _ => {}
         }
         system.meter.instruction_fuel += self.instance.fuel_used() - fuel_before;
+        system.meter.compiled_fuel += self.instance.compiled_fuel() - compiled_before;
     }
 
     /// Does one step of the call of an import, or else of closing the highest descriptor.

@@ -15,6 +15,9 @@ pub(crate) const SLOW: usize = 16;
 /// Computing a vector, beyond the 1 of any instruction.
 pub(crate) const VECTOR: usize = 2;
 
+/// A step of `memory.copy` or `memory.fill`, beyond the 1 of any instruction and its bytes.
+pub(crate) const BULK_STEP: usize = 4;
+
 /// Allocating an exception, and its share of a garbage collection.
 pub(crate) const EXCEPTION: usize = 64;
 

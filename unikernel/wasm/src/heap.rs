@@ -7,9 +7,23 @@ use alloc::vec::Vec;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutOfMemory;
 
+impl From<sandbox::OutOfMemory> for OutOfMemory {
+    fn from(_: sandbox::OutOfMemory) -> OutOfMemory {
+        OutOfMemory
+    }
+}
+
 /// Makes room for `additional` items, with amortised growth.
 pub(crate) fn reserve<T>(vec: &mut Vec<T>, additional: usize) -> Result<(), OutOfMemory> {
     vec.try_reserve(additional).map_err(|_| OutOfMemory)
+}
+
+/// As [`reserve`], but leaves at most a quarter unused, for memory that counts against a budget.
+pub(crate) fn reserve_sparingly<T>(vec: &mut Vec<T>, additional: usize) -> Result<(), OutOfMemory> {
+    if vec.capacity() - vec.len() < additional {
+        vec.try_reserve_exact(2 * additional + vec.len() / 4).map_err(|_| OutOfMemory)?;
+    }
+    Ok(())
 }
 
 /// An empty vector with room for exactly `capacity` items.

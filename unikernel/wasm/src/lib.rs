@@ -7,6 +7,7 @@
 //! - A [`Translator`] validates a binary piece by piece and produces a [`Module`], which instances share.
 //! - An [`Instance`] runs for a given amount of fuel, and [stops](Stop) when it calls an import.
 //! - [`Instance::take_chunk`] and [`Instance::save_state`] produce a snapshot, and a [`Restorer`] checks it.
+//! - With a [`CodeCache`], instances compile their hot functions, which changes nothing but their speed.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -24,11 +25,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 #![cfg_attr(not(test), no_std)]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 extern crate alloc;
 
+mod array;
 mod code;
+mod compile;
 mod error;
 mod exceptions;
 mod fuel;
@@ -38,6 +41,7 @@ mod interpreter;
 mod limits;
 mod memory;
 mod module;
+mod native;
 mod snapshot;
 mod translate;
 mod trap;
@@ -49,6 +53,7 @@ pub use instance::{CallError, Extern, Instance, InstantiateError, LinkedModule, 
 pub use limits::Limits;
 pub use memory::{CHUNK_BYTES, Chunks, INITIAL_DATA_END, Memory, PAGE_BYTES, chunk_checksum};
 pub use module::{Export, FILES_SECTION, Import, Module};
+pub use native::{CodeBudget, CodeCache};
 pub use snapshot::{Restorer, SnapshotError};
 pub use translate::Translator;
 pub use trap::Trap;

@@ -5,8 +5,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
+use core::ptr::NonNull;
 
-use crate::heap;
+use sandbox::{Access, Page};
+
+use crate::heap::{self, OutOfMemory};
 use crate::limits::Limits;
 use crate::module::Module;
 use crate::trap::Trap;
@@ -28,15 +31,26 @@ pub(crate) type Bytes = [u8; CHUNK_BYTES];
 
 static ZEROS: Bytes = [0; CHUNK_BYTES];
 
-/// Bits of [`Chunk::dirty`]. A write sets both with one store.
+/// Bits of a chunk's mark. A write sets both with one store.
 const UNHASHED: u8 = 1;
 const UNTAKEN: u8 = 2;
+const WRITTEN: u8 = UNHASHED | UNTAKEN;
 
-#[repr(C)]
-struct Chunk {
-    bytes: Bytes,
-    dirty: u8,
-    checksum: u64,
+/// The checksums of so many neighbouring chunks are allocated together.
+const GROUP_CHUNKS: usize = 16;
+
+const _: () = assert!(CHUNK_BYTES == sandbox::PAGE_BYTES);
+
+/// A chunk has a page to itself, so that a sandbox can map it. What is known about it is kept elsewhere.
+type Chunk = Box<[Page; 1]>;
+
+/// The chunks whose mappings in a sandbox are outdated.
+struct Revoked {
+    /// Tells the sandbox from others, because an embedder could exchange the memories of two instances.
+    owner: usize,
+    indices: Vec<u32>,
+    /// Whether there was no memory to note one.
+    is_incomplete: bool,
 }
 
 /// The checksum of a chunk at this index. A memory's is the sum of those of its written chunks.
@@ -59,7 +73,13 @@ pub enum Chunks {
 #[derive(Default)]
 pub struct Memory {
     /// Reaches only as far as needed for the highest written chunk, so growing the memory costs nothing.
-    chunks: Vec<Option<Box<[Chunk; 1]>>>,
+    chunks: Vec<Option<Chunk>>,
+    /// Invariant: there is a mark for each entry of `chunks`, which is 0 unless that chunk exists.
+    marks: Vec<u8>,
+    /// The latest checksum of each chunk. Invariant: each chunk has its group.
+    checksums: Vec<Option<Box<[[u64; GROUP_CHUNKS]; 1]>>>,
+    /// `None` unless a sandbox maps chunks.
+    revoked: Option<Revoked>,
     /// The module whose image shows through where nothing was written.
     module: Option<Arc<Module>>,
     pages: u32,
@@ -79,6 +99,9 @@ impl Memory {
         let pages_max = (limits.memory_bytes / PAGE_BYTES).min(max.unwrap_or(PAGES_MAX).into());
         (u64::from(min) <= pages_max).then(|| Memory {
             chunks: Vec::new(),
+            marks: Vec::new(),
+            checksums: Vec::new(),
+            revoked: None,
             module: Some(module.clone()),
             pages: min,
             pages_max: pages_max as u32,
@@ -101,13 +124,13 @@ impl Memory {
 
     /// The heap memory of the table of chunks.
     pub(crate) fn table_bytes(&self) -> usize {
-        self.chunks.capacity() * size_of::<usize>()
+        (self.chunks.capacity() + self.checksums.capacity()) * size_of::<usize>()
+            + self.marks.capacity()
     }
 
     /// The total size in bytes of the chunks that [`Chunks::Changed`] selects.
     pub fn changed_bytes(&self) -> u64 {
-        let changed = self.chunks.iter().flatten().filter(|chunk| chunk[0].dirty & UNTAKEN != 0);
-        (changed.count() * CHUNK_BYTES) as u64
+        (self.marks.iter().filter(|mark| *mark & UNTAKEN != 0).count() * CHUNK_BYTES) as u64
     }
 
     /// The `length` bytes at `address`, in pieces, without copying them.
@@ -205,21 +228,21 @@ impl Memory {
     /// A chunk that has been written. Such a chunk is always within bounds.
     #[inline(always)]
     pub(crate) fn written(&self, index: usize) -> Option<&Bytes> {
-        Some(&self.chunks.get(index)?.as_ref()?[0].bytes)
+        Some(&self.chunks.get(index)?.as_ref()?[0].0)
     }
 
     /// A chunk that has been written, which is marked as dirty.
     #[inline(always)]
     pub(crate) fn written_mut(&mut self, index: usize) -> Option<&mut Bytes> {
-        let [chunk] = &mut **self.chunks.get_mut(index)?.as_mut()?;
-        chunk.dirty = UNHASHED | UNTAKEN;
-        Some(&mut chunk.bytes)
+        let [Page(bytes)] = &mut **self.chunks.get_mut(index)?.as_mut()?;
+        *self.marks.get_mut(index)? = WRITTEN;
+        Some(bytes)
     }
 
     /// A chunk of the module's image. Such a chunk is always within bounds.
     #[inline(always)]
     fn initial(&self, index: usize) -> Option<&Bytes> {
-        Some(&self.module.as_ref()?.image.get(index)?.as_ref()?[0])
+        Some(&self.module.as_ref()?.image.get(index)?.as_ref()?[0].0)
     }
 
     /// The current contents of a chunk; the caller checks the bounds.
@@ -245,12 +268,59 @@ impl Memory {
         }
         if index >= self.chunks.len() {
             let length = (index + 1 + index / 2).min(self.chunks_max());
+            heap::extend_to(&mut self.checksums, length.div_ceil(GROUP_CHUNKS))?;
+            heap::extend_to(&mut self.marks, length)?;
             heap::extend_to(&mut self.chunks, length)?;
         }
-        let chunk = Chunk { bytes: *self.chunk(index), dirty: 0, checksum: 0 };
-        self.chunks[index] = Some(heap::boxed(chunk)?);
+        if let group @ None = &mut self.checksums[index / GROUP_CHUNKS] {
+            *group = Some(heap::boxed([0; GROUP_CHUNKS])?);
+        }
+        self.chunks[index] = Some(heap::boxed(Page(*self.chunk(index)))?);
         self.touched += 1;
+        self.revoke(index);
         Ok(())
+    }
+
+    /// Begins or ends noting the chunks whose [pages](Memory::page) change in a way that a mapping must
+    /// follow.
+    pub(crate) fn track_mappings(&mut self, owner: Option<usize>) {
+        self.revoked =
+            owner.map(|owner| Revoked { owner, indices: Vec::new(), is_incomplete: false });
+    }
+
+    fn revoke(&mut self, index: usize) {
+        let Some(Revoked { indices, is_incomplete, .. }) = &mut self.revoked else { return };
+        // Without a run in between, snapshots could revoke the same chunks again and again.
+        if indices.len() > 2 * self.touched {
+            indices.sort_unstable();
+            indices.dedup();
+        }
+        match heap::reserve(indices, 1) {
+            Ok(()) => indices.push(index as u32),
+            Err(OutOfMemory) => *is_incomplete = true,
+        }
+    }
+
+    /// The next chunk that must be mapped again before compiled code runs. Fails if some are not known.
+    pub(crate) fn poll_revoked(&mut self, owner: usize) -> Result<Option<usize>, OutOfMemory> {
+        let revoked = self
+            .revoked
+            .as_mut()
+            .filter(|it| it.owner == owner && !it.is_incomplete)
+            .ok_or(OutOfMemory)?;
+        Ok(revoked.indices.pop().map(|index| index as usize))
+    }
+
+    /// What a sandbox may map for a chunk; `None` for zeros. The page lives as long as the memory.
+    pub(crate) fn page(&mut self, index: usize) -> Option<(NonNull<u8>, Access)> {
+        match self.chunks.get_mut(index).and_then(Option::as_mut) {
+            Some(chunk) => {
+                let access =
+                    if self.marks[index] == WRITTEN { Access::Write } else { Access::Read };
+                Some((NonNull::from(&mut **chunk).cast(), access))
+            }
+            None => Some((NonNull::from(self.initial(index)?).cast(), Access::Read)),
+        }
     }
 
     fn chunks_max(&self) -> usize {
@@ -279,7 +349,7 @@ impl Memory {
             bytes.copy_within(source, offset);
         } else if let Some(mut chunk) = self.chunks[index].take() {
             let source = &self.chunk(from / CHUNK_BYTES)[source];
-            chunk[0].bytes[offset..offset + length].copy_from_slice(source);
+            chunk[0].0[offset..offset + length].copy_from_slice(source);
             self.chunks[index] = Some(chunk);
         }
         Ok(())
@@ -287,14 +357,14 @@ impl Memory {
 
     /// The first selected chunk from index `from` on. It is hashed, and no longer counts as changed.
     pub(crate) fn take(&mut self, which: Chunks, from: usize) -> Option<(usize, &Bytes)> {
-        let mut chunks = self.chunks.iter_mut().enumerate().skip(from);
-        let (index, chunk) = chunks.find_map(|(index, chunk)| {
-            let [chunk] = &mut **chunk.as_mut()?;
-            (which == Chunks::All || chunk.dirty & UNTAKEN != 0).then_some((index, chunk))
-        })?;
-        chunk.hash(index, &mut self.checksum);
-        chunk.dirty = 0;
-        Some((index, &chunk.bytes))
+        let skipped = match which {
+            Chunks::All => self.chunks.get(from..)?.iter().position(Option::is_some),
+            Chunks::Changed => self.marks.get(from..)?.iter().position(|mark| mark & UNTAKEN != 0),
+        };
+        let index = from + skipped?;
+        self.hash(index);
+        self.marks[index] = 0;
+        Some((index, self.written(index)?))
     }
 
     /// Replaces a chunk, which may lie beyond the current size but not beyond the maximum.
@@ -314,26 +384,35 @@ impl Memory {
 
     /// Hashes up to `count` chunks whose checksums are outdated, and tells whether that was all of them.
     pub(crate) fn hash_chunks(&mut self, count: usize) -> bool {
-        let chunks = self.chunks.iter_mut().enumerate();
-        let written = chunks.filter_map(|(index, chunk)| Some((index, &mut chunk.as_mut()?[0])));
-        let mut outdated = written.filter(|(_, chunk)| chunk.dirty & UNHASHED != 0);
-        outdated.by_ref().take(count).for_each(|(at, chunk)| chunk.hash(at, &mut self.checksum));
-        outdated.next().is_none()
+        let (mut index, mut hashed) = (0, 0);
+        while let Some(skipped) = self.marks[index..].iter().position(|mark| mark & UNHASHED != 0) {
+            if hashed == count {
+                return false;
+            }
+            index += skipped;
+            hashed += 1;
+            self.hash(index);
+        }
+        true
+    }
+
+    /// Updates the checksum of a chunk if that is outdated. The next write has to mark it again.
+    fn hash(&mut self, index: usize) {
+        if self.marks[index] & UNHASHED != 0
+            && let Some(chunk) = &self.chunks[index]
+            && let Some(group) = &mut self.checksums[index / GROUP_CHUNKS]
+        {
+            let checksum = chunk_checksum(index, &chunk[0].0);
+            let before = core::mem::replace(&mut group[0][index % GROUP_CHUNKS], checksum);
+            self.checksum = self.checksum.wrapping_sub(before).wrapping_add(checksum);
+            self.marks[index] &= !UNHASHED;
+            self.revoke(index);
+        }
     }
 
     /// The checksum of all written chunks, as they were when they were last hashed.
     pub(crate) fn checksum(&self) -> u64 {
         self.checksum
-    }
-}
-
-impl Chunk {
-    fn hash(&mut self, index: usize, sum: &mut u64) {
-        if self.dirty & UNHASHED != 0 {
-            let before = core::mem::replace(&mut self.checksum, chunk_checksum(index, &self.bytes));
-            *sum = sum.wrapping_sub(before).wrapping_add(self.checksum);
-            self.dirty &= !UNHASHED;
-        }
     }
 }
 

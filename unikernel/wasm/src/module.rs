@@ -7,9 +7,9 @@ use core::fmt;
 use core::ops::Range;
 
 use crypto::Digest;
+use sandbox::Page;
 
 use crate::code::{BANK_BITS, BANK_HEADER, BURST, Instr, split};
-use crate::memory::Bytes;
 use crate::types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableType, ValType};
 
 /// The name of the one custom section whose contents a module [keeps](Module::files).
@@ -48,7 +48,7 @@ pub struct Module {
     pub(crate) elements: Vec<Constant>,
     pub(crate) data: Vec<u8>,
     /// The initial contents of the memory by chunk, which instances read until they write.
-    pub(crate) image: Vec<Option<Box<[Bytes; 1]>>>,
+    pub(crate) image: Vec<Option<Box<[Page; 1]>>>,
     /// Sorted by function.
     pub(crate) function_names: Vec<(u32, Span)>,
     pub(crate) strings: String,
@@ -285,6 +285,19 @@ impl Module {
     pub(crate) fn function_at(&self, pc: u32) -> Option<u32> {
         let following = self.functions.partition_point(|function| function.entry <= pc);
         (following as u32).checked_sub(1).filter(|_| self.instruction(pc).is_some())
+    }
+
+    /// The address after the code of a function.
+    pub(crate) fn end_of(&self, function: u32) -> u32 {
+        let (bank, _) = split(self.functions[function as usize].entry);
+        let bank_end = (bank << BANK_BITS | self.banks[bank].len().saturating_sub(BURST)) as u32;
+        self.functions.get(function as usize + 1).map_or(bank_end, |next| next.entry.min(bank_end))
+    }
+
+    /// The code of a function.
+    pub(crate) fn code_of(&self, function: u32) -> &[Instr] {
+        let (bank, start) = split(self.functions[function as usize].entry);
+        &self.banks[bank][start..split(self.end_of(function)).1]
     }
 
     /// The instruction at an address, unless that is in the padding or beyond.

@@ -205,6 +205,7 @@ fn equip<T: Bus>(
         random,
         fresh_bits,
         instruments: Some(INSTRUMENTS),
+        sandboxes: Some(&platform::ring3::Ring3),
     };
     let mut hardware = hardware.with_volumes(&disk.front, &volumes);
     let partitions = &mut hardware.volumes.iter().map(|volume| volume.partition);

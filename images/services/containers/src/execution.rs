@@ -19,10 +19,13 @@ pub(super) const JOB_MAX: Duration = Duration::from_micros(JOB_SLICES_MAX as u64
 /// between the processors than on them.
 const RECALL_AFTER: Duration = Duration::from_micros(SLICE_MAX_US / 4);
 
+/// Compiled code uses about so much fuel while the interpreter uses 1.
+const COMPILED_SPEED: u64 = 8;
+
 /// When a process has to stop executing, other than for lack of time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The clock is read after so much fuel.
+    /// The clock is read after so much fuel, or after as long if that is compiled.
     pub(super) step_fuel: u64,
     /// The most steps in a slice.
     pub(super) steps_max: u64,
@@ -38,6 +41,15 @@ pub(super) struct Expense {
     pub(super) time: Duration,
     pub(super) slices: u32,
     pub(super) fuel: u64,
+    /// The part of the fuel that compiled code has used.
+    pub(super) compiled_fuel: u64,
+}
+
+impl Expense {
+    /// The fuel that the interpreter would have used in the time.
+    pub(super) fn effort(self) -> u64 {
+        self.fuel - self.compiled_fuel + self.compiled_fuel / COMPILED_SPEED
+    }
 }
 
 impl Bounds {
@@ -50,18 +62,23 @@ impl Bounds {
         now: Instant,
     ) -> bool {
         let (mut steps, mut can_go_on, fuel_before) = (0, true, process.fuel_used());
+        let (mut scale, compiled_before) = (1, process.compiled_fuel());
         let time = slice.fill(&mut || {
             steps += 1;
+            let (fuel, compiled) = (scale * self.step_fuel, process.compiled_fuel());
             // A fast machine writes megabytes in a slice: too much for the limit, and for a migration.
-            can_go_on = process.run(self.step_fuel, now) == Status::Runnable
+            can_go_on = process.run(fuel, now) == Status::Runnable
                 && !process.log().has_many_causes_since(self.logged)
-                && (steps % Slice::SIMULATED_STEPS > 0
+                && (steps % Slice::SIMULATED_STEPS > 0 && scale == 1
                     || process.usage().total_bytes() <= self.usage_max_bytes);
+            let interpreted = fuel.saturating_sub(process.compiled_fuel() - compiled);
+            scale = if interpreted < fuel / COMPILED_SPEED { COMPILED_SPEED } else { 1 };
             can_go_on && steps < self.steps_max
         });
         expense.time = expense.time + time;
         expense.slices += 1;
         expense.fuel += process.fuel_used() - fuel_before;
+        expense.compiled_fuel += process.compiled_fuel() - compiled_before;
         can_go_on
     }
 }

@@ -9,6 +9,7 @@ mod arguments;
 mod assignment;
 mod callees;
 mod checks;
+mod compiling;
 mod custody;
 mod definition;
 mod execution;
@@ -64,6 +65,7 @@ use telemetry::Page;
 
 pub use addresses::REPLICA_NETWORK;
 use assignment::Assignment;
+use compiling::Compiler;
 pub use definition::{DEFINITION, POOLS_VERSION, SCHEDULE, VERSION};
 use fencing::Fences;
 use instances::Instances;
@@ -106,6 +108,7 @@ pub struct Containers {
     blobs: Blobs,
     uploads: Uploads,
     programs: Programs,
+    compiler: Compiler,
     /// Replicas that wait for their programs.
     assignments: VecDeque<Assignment>,
     runs: RunningReplicas,
@@ -179,6 +182,7 @@ impl Containers {
             blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
+            compiler: Compiler::new(start),
             assignments: VecDeque::new(),
             runs: RunningReplicas::default(),
             awaits_slice: false,
@@ -446,7 +450,7 @@ impl Service for Containers {
 
     fn memory_bytes(&self) -> usize {
         let replicas = self.runs.all().map(|run| run.memory_bytes() as usize);
-        self.programs.memory_bytes() + replicas.sum::<usize>()
+        self.programs.memory_bytes() + self.compiler.budget.used_bytes() + replicas.sum::<usize>()
     }
 
     fn check_invariants(&self) {

@@ -126,15 +126,26 @@ impl Programs {
         self.loads().any(Load::has_work)
     }
 
+    /// What is left of the budget if no load takes more of it than this.
+    fn free_bytes(&self, load_bytes: usize) -> usize {
+        let loaded =
+            self.loaded.values().map(|it| it.heap_bytes().saturating_sub(it.borrowed_bytes));
+        let used = loaded.chain(self.loads().map(|load| load.local_bytes.min(load_bytes))).sum();
+        self.budget_bytes.saturating_sub(used)
+    }
+
+    /// What compiled code may use. A load may take all that is free, but needs that only if its program has
+    /// grown since it was measured.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.free_bytes(SMALL_MAX_BYTES + SCRATCH_BYTES)
+    }
+
     /// Starts to load an image. Small programs that do not run make room for another.
     pub(super) fn load(&mut self, revision: &Revision) {
         let borrowed_bytes = revision.code_bytes as usize;
         let is_large = borrowed_bytes > 0;
         self.loaded.retain(|_, it| is_large || it.borrowed_bytes > 0 || it.is_running());
-        let loaded = self.loaded.values();
-        let used = loaded.map(|it| it.heap_bytes().saturating_sub(it.borrowed_bytes));
-        let used = used.chain(self.loads().map(|load| load.local_bytes)).sum();
-        let free = self.budget_bytes.saturating_sub(used);
+        let free = self.free_bytes(usize::MAX);
         let local_bytes = if is_large { free / EXCESS_PART } else { free };
         self.loads[usize::from(is_large)] =
             Some(Load::new(revision.digest, borrowed_bytes, local_bytes, None));

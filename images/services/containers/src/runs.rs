@@ -68,6 +68,8 @@ pub(super) struct RunningReplica {
     pub(super) store_calls: Vec<(wasi::Ticket, trace::OpenSpan)>,
     /// The length of the slices that the program has had on this node.
     pub(super) cpu_time: Duration,
+    /// When the program has last run compiled code, or has got a cache for some.
+    pub(super) used_code_at: Instant,
     /// Whether the program's last turn was long enough for a worker.
     pub(super) has_long_turns: bool,
     /// The program's place among the [`Turns`].
@@ -100,6 +102,7 @@ impl RunningReplica {
             rests_until: None,
             store_calls: Vec::new(),
             cpu_time: Duration::ZERO,
+            used_code_at: now,
             has_long_turns: false,
             virtual_time: Instant::ORIGIN,
             is_queued: false,
@@ -119,7 +122,11 @@ impl RunningReplica {
     ///
     /// Its CPU limit is charged the lesser of time and fuel, so a thousandth of a processor is a thousandth
     /// of the time on a fast machine, and a slow machine does not make the program slower than it is anyway.
-    pub(super) fn charge(&mut self, Expense { time, slices, fuel }: Expense) {
+    pub(super) fn charge(&mut self, expense: Expense, now: Instant) {
+        let Expense { time, slices, fuel, compiled_fuel } = expense;
+        if compiled_fuel > 0 {
+            self.used_code_at = now;
+        }
         self.process.refund_fuel(fuel.saturating_sub(limits::fuel_worth(time)));
         self.cpu_time = self.cpu_time + time;
         self.virtual_time +=
@@ -341,6 +348,13 @@ impl RunningReplicas {
 
     pub(super) fn all(&self) -> impl Iterator<Item = &RunningReplica> {
         self.runs.values()
+    }
+
+    /// Takes their compiled code from these programs, unless they are lent.
+    pub(super) fn drop_code(&mut self, is_chosen: &dyn Fn(&RunningReplica) -> bool) {
+        for run in self.runs.values_mut().filter(|run| !run.process.is_lent() && is_chosen(run)) {
+            run.process.use_code(None);
+        }
     }
 
     /// Sets the calendars of all programs. Returns false, and sets none, while one is being copied.

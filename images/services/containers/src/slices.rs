@@ -35,6 +35,7 @@ impl Containers {
 
     pub(super) fn handle_slice(&mut self, slice: Slice<'_>, now: Instant) {
         self.awaits_slice = false;
+        self.compiler.keep_within(self.programs.spare_bytes(), &mut self.runs, now);
         self.is_preparing =
             !(self.is_preparing && self.runs.has_turns()) && self.has_preparations();
         if !self.is_preparing {
@@ -61,6 +62,7 @@ impl Containers {
         if !run.may_execute() || !self.scheduler.may_run(epoch, now) {
             return;
         }
+        self.compiler.equip(run, now);
         let step_fuel = STEP_FUEL;
         #[cfg(feature = "slicing")]
         let step_fuel = self.slicer.fuel(step_fuel, epoch, self.scheduler.has_lease(now));
@@ -89,7 +91,7 @@ impl Containers {
         let mut expense = Expense::default();
         bounds.execute(&mut run.process, slice, &mut expense, now);
         self.busy[0] = self.busy[0] + expense.time;
-        end_turn(run, expense);
+        end_turn(run, expense, now);
         run.rests_until = is_throttled.then(|| now + run.rest);
         self.tunnels.program_ends.handle_slice(epoch);
     }
@@ -113,7 +115,7 @@ impl Containers {
         let mut discarded = self.runs.take_discarded(id);
         let Some(run) = discarded.as_mut().or_else(|| self.runs.touch(id)) else { return };
         let deferred = run.process.take_back(process);
-        end_turn(run, expense);
+        end_turn(run, expense, now);
         self.logs.take_output(run, &self.tunnels.program_ends);
         if let Some((level, text)) = run.stop_notice.take() {
             self.logs.report(&run.assignment, level, &text, &mut self.outbox);
@@ -124,6 +126,7 @@ impl Containers {
         if self.slicer.forgets_tunnels() {
             return;
         }
+        self.compiler.keep_within(self.programs.spare_bytes(), &mut self.runs, now);
         self.tunnels.handle_return(epoch);
         self.migrations.handle_return(epoch);
         for input in deferred {
@@ -143,8 +146,8 @@ impl Containers {
     }
 }
 
-fn end_turn(run: &mut RunningReplica, expense: Expense) {
-    run.charge(expense);
+fn end_turn(run: &mut RunningReplica, expense: Expense, now: Instant) {
+    run.charge(expense, now);
     run.has_long_turns =
-        expense.fuel >= SHORT_TURN_FUEL || run.process.status() == Status::Runnable;
+        expense.effort() >= SHORT_TURN_FUEL || run.process.status() == Status::Runnable;
 }

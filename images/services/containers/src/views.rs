@@ -35,7 +35,7 @@ struct ReplicaFigure {
     value: fn(&RunningReplica) -> u64,
 }
 
-const OF_REPLICAS: [ReplicaFigure; 9] = [
+const OF_REPLICAS: [ReplicaFigure; 10] = [
     ReplicaFigure {
         metric: "coterie_container_fuel_total",
         kind: "counter",
@@ -99,6 +99,13 @@ const OF_REPLICAS: [ReplicaFigure; 9] = [
         column: "instance_waits",
         value: |run| run.process.pool_status().map_or(0, |pool| pool.waits),
     },
+    ReplicaFigure {
+        metric: "coterie_container_compiled_fuel_total",
+        kind: "counter",
+        help: "Fuel that a replica has used in machine code on this node.",
+        column: "compiled_fuel",
+        value: |run| run.process.usage().compiled_fuel,
+    },
 ];
 
 pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant) {
@@ -121,6 +128,17 @@ pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant)
     if service.runs.is_empty() {
         return;
     }
+    let budget = &service.compiler.budget;
+    page.gauge(
+        "coterie_compiled_code_bytes",
+        "Memory of machine code and its sandboxes.",
+        budget.used_bytes() as u64,
+    );
+    page.counter(
+        "coterie_compiled_code_refusals_total",
+        "Times that hot code has stayed interpreted for lack of memory.",
+        budget.refusals(),
+    );
     for ReplicaFigure { metric, kind, help, value, .. } in &OF_REPLICAS {
         page.metric(metric, kind, help);
         for run in service.runs.all().take(SAMPLES_MAX) {
@@ -168,6 +186,8 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("disk_free_bytes", service.blobs.store.free_bytes())
         .with("borrowed_bytes", service.memory.lent_bytes())
         .with("program_bytes", service.programs.memory_bytes())
+        .with("compiler", Value::text(service.compiler.status()))
+        .with("compiled_bytes", service.compiler.budget.used_bytes())
         .with("connections", service.tunnels.program_ends.len())
         .with("starts", status.counters.starts)
         .with("failures", status.counters.failures)

@@ -25,12 +25,17 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
     ("tests/guests/src/bin/worker.rs", "a listener is made from a descriptor's number"),
     ("unikernel/crypto/src/cipher/", "not every processor has its vector instructions"),
     ("unikernel/heap/", "memory is handed out by it"),
+    ("unikernel/hostbox/", "machine code runs in the process of a test"),
     ("unikernel/mem/", "memory is copied by address"),
     ("unikernel/platform/", "the machine itself"),
+    ("unikernel/sandbox/", "whoever runs a sandbox vouches for its pages"),
+    ("unikernel/wasm/src/native/space.rs", "it vouches for the pages of an instance"),
+    ("unikernel/wasm/tests/runtime/wrong_code.rs", "it stands in for machine code"),
 ];
 
 /// Crates on the host, which have the standard library. All others do without.
-const HOSTED: &[&str] = &["drivers/gateway/", "drivers/vswitch/", "scripts/", "tests/"];
+const HOSTED: &[&str] =
+    &["drivers/gateway/", "drivers/vswitch/", "scripts/", "tests/", "unikernel/hostbox/"];
 
 /// How far above `unsafe` its reason may begin: a statement may be long.
 const REASON_LINES: usize = 8;

@@ -1,5 +1,6 @@
 //! `scripts/bench containers`: programs of `tests/guests` as containers in virtual machines.
 
+mod compiler;
 mod isolation;
 mod many;
 mod pool;
@@ -25,7 +26,7 @@ const IMAGE_BEFORE_BYTES: f64 = 2_967_568.0;
 /// A request to a machine that was killed must not hide an instance that is ready.
 const GREETING_WITHIN: Duration = Duration::from_millis(500);
 
-pub const PARTS: [(&str, Measure); 8] = [
+pub const PARTS: [(&str, Measure); 9] = [
     ("start", serving::measure_start),
     ("requests", serving::measure_requests),
     ("pool", pool::measure),
@@ -33,6 +34,7 @@ pub const PARTS: [(&str, Measure); 8] = [
     ("isolation", isolation::measure),
     ("many", many::measure),
     ("programs", programs::measure),
+    ("compiler", compiler::measure),
     ("processors", processors::measure),
 ];
 

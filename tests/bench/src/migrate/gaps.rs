@@ -64,8 +64,7 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         }
         Ok(periods)
     })?;
-    let answers: Vec<Instant> =
-        clients[0].attempts().iter().filter(|it| it.result.is_ok()).map(|it| it.ended).collect();
+    let answers = answers_of(&clients[0]);
     let gaps = |all: &[Range<Instant>]| all.iter().map(|it| longest_gap_ms(&answers, it)).collect();
     add_spread(figures, "gap", gaps(&periods.migrating), Some([20.0, 100.0]));
     add_spread(figures, "calm_gap", gaps(&periods.calm), None);
@@ -74,6 +73,47 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let damaged = clients::verify(&cluster, &clients[0])?;
     figures.add("gaps_damaged_chunks", damaged.into(), "").target(NONE);
     Ok(())
+}
+
+/// The container leaves its node as machine code, for one that only interprets, and comes back.
+pub(super) fn measure_mixed(figures: &mut Figures, args: &Arguments) -> Result<()> {
+    let cluster = containers::boot(&args.image()?, 3, NODE_MIB)?;
+    cluster.run(&["settings", "set", "--node", "2", "compile=off"])?;
+    operator::start(&cluster, &[NAME], SIZE)?;
+    if containers::owner(&cluster)? != 1 {
+        operator::migrate(&cluster, 3, NAME, 1)?;
+    }
+    figures.condition(
+        "mixed",
+        "as 'gaps', between node 1, where it first uses a million fuel compiled, and node 2 with compile=off",
+    );
+    let clients = [Client::new(3, NAME, Mode::Stream)];
+    let is_compiled =
+        || Ok(cluster.running(1)?.iter().any(|it| it["compiled_fuel"].as_u64() > Some(1_000_000)));
+    let periods = Load::during(&clients, &cluster, Duration::ZERO, |load| {
+        let migrate = |to| {
+            if to == 2 {
+                machines::wait_until("the program is compiled", is_compiled)?;
+            }
+            let started = clock::now();
+            operator::migrate(&cluster, 3, NAME, to)?;
+            std::thread::sleep(AFTERMATH);
+            load.wait_for_answers().map(|()| started..clock::now())
+        };
+        [2, 1].into_iter().cycle().take(migrations(args)).map(migrate).collect::<Result<Vec<_>>>()
+    })?;
+    let answers = answers_of(&clients[0]);
+    let gaps = periods.iter().map(|it| longest_gap_ms(&answers, it)).collect();
+    add_spread(figures, "mixed_gap", gaps, Some([20.0, 100.0]));
+    Verdict::of(&clients, &[]).report(figures, "mixed", false);
+    figures
+        .add("mixed_damaged_chunks", clients::verify(&cluster, &clients[0])?.into(), "")
+        .target(NONE);
+    Ok(())
+}
+
+fn answers_of(client: &Client) -> Vec<Instant> {
+    client.attempts().iter().filter(|it| it.result.is_ok()).map(|it| it.ended).collect()
 }
 
 /// Adds what the sources have measured.

@@ -16,8 +16,12 @@ use crate::{Arguments, checkout};
 /// The target of what must not happen.
 const NONE: Option<Target> = Some(Target::AtMost(0.0));
 
-pub const PARTS: [(&str, Measure); 3] =
-    [("gaps", gaps::measure), ("failures", failures::measure), ("drain", drain::measure)];
+pub const PARTS: [(&str, Measure); 4] = [
+    ("gaps", gaps::measure),
+    ("mixed", gaps::measure_mixed),
+    ("failures", failures::measure),
+    ("drain", drain::measure),
+];
 
 /// The figures of `scripts/bench migrate`, for this image or else the ordinary one. A part that fails is
 /// noted in the figures, and the others still run.

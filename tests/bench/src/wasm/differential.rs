@@ -9,11 +9,12 @@ use crate::figures::{Figures, Target};
 const MODULES: u32 = 1_000_000;
 const QUICK_MODULES: u32 = 300;
 
-const FIGURES: [(&str, &str, Option<Target>); 6] = [
+const FIGURES: [(&str, &str, Option<Target>); 7] = [
     ("modules", "", Some(Target::AtLeast(MODULES as f64))),
     ("differences", "", Some(Target::AtMost(0.0))),
     ("calls_returned", "", None),
     ("calls_trapped", "", None),
+    ("compiled_percent", "%", None),
     ("snapshots", "", None),
     ("valid_mutants", "", None),
 ];
@@ -31,8 +32,9 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         .with_context(|| format!("the comparison failed ({})", output.status))?;
     figures.condition(
         "modules",
-        "from wasm-smith with the seeds from 0; each runs whole, in random slices with snapshots, and in \
-         wasmi 2.0.6; a mutant of each has one byte changed, and both validators must agree about it",
+        "from wasm-smith with the seeds from 0; each runs whole, in random slices with snapshots, in \
+         wasmi 2.0.6, and all compiled beside the interpreter, with equal digests and fuel after each slice; \
+         a mutant of each has one byte changed, and both validators must agree about it",
     );
     figures.add_printed(&printed, &FIGURES)?;
     if !output.status.success() {

@@ -1,5 +1,6 @@
 //! `scripts/bench wasm`: the WebAssembly runtime on the host, measured by `tests/bench/interpreters`.
 
+mod compiler;
 pub(super) mod differential;
 mod suite;
 
@@ -7,6 +8,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use harness::program;
+
+pub(crate) use compiler::build_server;
 
 use crate::figures::Figures;
 use crate::figures::Target::{self, AtLeast, AtMost};
@@ -75,6 +78,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         }
     }
     figures.add_printed(&printed, &OTHERS)?;
+    compiler::measure(figures, rounds)?;
     suite::measure(figures)
 }
 

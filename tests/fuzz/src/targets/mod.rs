@@ -54,6 +54,7 @@ mod vhost;
 mod volume;
 mod wasi_calls;
 mod wasi_snapshot;
+mod wasm_compiler;
 mod wasm_module;
 mod wasm_snapshot;
 
@@ -153,6 +154,12 @@ pub(crate) const ALL: &[Target] = &[
         "WebAssembly binaries: refused, or they run the same in slices and from snapshots",
         5_000,
         wasm_module::run,
+    ),
+    target(
+        "wasm_compiler",
+        "valid programs: compiled code has the interpreter's state after each slice",
+        1_500,
+        wasm_compiler::run,
     ),
     target(
         "wasm_snapshot",

@@ -162,6 +162,8 @@ pub const AREAS: &[Area] = &[
         full("containers-memory", 120, containers::share_memory),
         full("containers-many", 120, containers::many),
         default("migration", 90, migration::moves),
+        default("compiled", 120, workloads::compiler::moves_and_traps),
+        full("wrong-code", 300, workloads::compiler::wrong_code).uses(&[ADVERSARY]),
         default("scheduling", 90, scheduling::places),
         default("updates", 120, workloads::updates::cannot_hurt),
         default("jobs", 90, workloads::jobs::run_again),

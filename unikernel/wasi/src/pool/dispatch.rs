@@ -159,7 +159,8 @@ impl Process {
         let used: Slots = self.workers.iter().map(|worker| worker.task.slot).collect();
         let slot = (1..=WASI_INSTANCES_MAX as Slot).find(|it| !used.has(*it)).ok_or(OutOfMemory)?;
         let worker = Worker::new(&self.program, pool.runtime, slot, pool.last_serial + 1);
-        let worker = worker.map_err(|_| OutOfMemory)?;
+        let mut worker = worker.map_err(|_| OutOfMemory)?;
+        worker.instance.use_code(self.code.as_ref());
         heap::reserve(&mut self.workers, 1)?;
         if pool.directory.is_empty() {
             pool.directory = heap::zeros(CHUNK_BYTES)?;

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{CallError, Instance};
+use crate::array::Array;
 use crate::code::LEAVE_PC;
 use crate::heap::{self, OutOfMemory};
 use crate::interpreter::{Frame, Table};
@@ -124,6 +125,7 @@ impl Instance {
                 (None, _) => return Err(InstantiateError::UnknownImport(index)),
             }
         }
+        self.use_code(None);
         self.define(&mut member)?;
         self.members.push(member);
         // The argument is the segment with which to begin.
@@ -188,14 +190,14 @@ impl Instance {
         }
         let mut tables = heap::with_capacity(types.len())?;
         for ty in types {
-            let mut elements = Vec::new();
-            heap::extend_to(&mut elements, ty.bounds.min as usize)?;
+            let mut elements = Array::default();
+            elements.extend_to(ty.bounds.min as usize)?;
             tables.push(Table { ty: *ty, elements });
         }
         heap::reserve(&mut self.members, 1)?;
         heap::reserve(&mut self.memories, 1)?;
         heap::reserve(&mut self.tables, tables.len())?;
-        heap::reserve(&mut self.globals, module.global_slots())?;
+        self.globals.reserve(module.global_slots())?;
         self.memories.extend(memory);
         for table in tables {
             member.tables.push(self.tables.len() as u32);
@@ -204,7 +206,7 @@ impl Instance {
         for global in &module.globals {
             for initial in global.initial.iter().flatten().take(global.ty.value.slots()) {
                 member.globals.push(self.globals.len() as u32);
-                self.globals.push(self.evaluate(member, *initial));
+                self.globals.append(1, self.evaluate(member, *initial));
             }
         }
         let first_tag: u32 = self.members.iter().map(|it| it.tags.len() as u32).sum();

@@ -12,12 +12,14 @@ use core::fmt;
 pub(crate) use link::Member;
 pub use link::{Extern, InstantiateError, LinkedModule};
 
+use crate::array::Array;
 use crate::code::{CLEARED_BY_CALL, LEAVE_PC, SCRATCH_SLOTS};
 use crate::exceptions::Exceptions;
 use crate::interpreter::{Frame, Registers, Table};
 use crate::limits::Limits;
 use crate::memory::Memory;
 use crate::module::Module;
+use crate::native::Native;
 use crate::trap::Trap;
 use crate::types::{FuncType, ValType, Value};
 
@@ -66,6 +68,9 @@ pub struct StackFrame<'a> {
 
 /// A running program. All of its state is numbers and bytes.
 pub struct Instance {
+    /// It comes first, so that its sandbox is dropped before the pages that are mapped there.
+    pub(crate) native: Option<Native>,
+    pub(crate) compiled_fuel: u64,
     pub(crate) limits: Limits,
     /// [`Stop::OutOfFuel`] while it can run.
     pub(crate) status: Stop,
@@ -73,14 +78,14 @@ pub struct Instance {
     /// The function that the embedder has called.
     pub(crate) entry: u32,
     pub(crate) registers: Registers,
-    pub(crate) stack: Vec<u64>,
+    pub(crate) stack: Array<u64>,
     /// The first `registers.depth` are in use.
     pub(crate) frames: Vec<Frame>,
     /// One, unless further modules are linked; the next three arrays then hold what all of them define.
     pub(crate) members: Vec<Member>,
     pub(crate) memories: Vec<Memory>,
     pub(crate) tables: Vec<Table>,
-    pub(crate) globals: Vec<u64>,
+    pub(crate) globals: Array<u64>,
     pub(crate) exceptions: Exceptions,
     /// The member whose code is running.
     current: usize,
@@ -96,17 +101,19 @@ impl Instance {
     /// If the module imports anything but functions, or its memory or tables exceed the limits.
     pub fn new(module: Arc<Module>, limits: Limits) -> Result<Instance, InstantiateError> {
         let mut instance = Instance {
+            native: None,
+            compiled_fuel: 0,
             limits,
             status: Stop::Returned,
             fuel_used: 0,
             entry: 0,
             registers: Registers::default(),
-            stack: Vec::new(),
+            stack: Array::default(),
             frames: Vec::new(),
             members: Vec::new(),
             memories: Vec::new(),
             tables: Vec::new(),
-            globals: Vec::new(),
+            globals: Array::default(),
             exceptions: Exceptions::default(),
             current: 0,
             callers: Vec::new(),

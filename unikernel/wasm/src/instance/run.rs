@@ -1,4 +1,4 @@
-//! The outer loop: runs the interpreter, and does what that cannot.
+//! The outer loop: runs the interpreter and compiled code, and does what those cannot.
 
 use core::cell::Cell;
 
@@ -6,6 +6,7 @@ use super::{Instance, Stop};
 use crate::code::WINDOW;
 use crate::heap;
 use crate::interpreter::{Exit, Machine};
+use crate::native::Native;
 use crate::trap::Trap;
 
 impl Instance {
@@ -16,21 +17,37 @@ impl Instance {
     pub fn run(&mut self, fuel: u64) -> Stop {
         let mut used = 0;
         while self.status == Stop::OutOfFuel && used < fuel {
-            let (exit, interpreted, wanted_slots) = self.interpret(fuel - used);
-            used += interpreted;
-            let outcome = match exit {
-                Exit::OutOfFuel => Ok(0),
-                Exit::Slow => self.execute_slowly(),
-                Exit::NoRoom => self.make_room_for_call(wanted_slots).map(|()| 0),
-                Exit::Trap(trap) => Err(trap),
-            };
-            match outcome {
-                Ok(cost) => used += cost as u64,
+            let wait = self.native.as_ref().map_or(u64::MAX, Native::wait);
+            if wait > 0 {
+                used += self.take_interpreted_turn(wait.min(fuel - used));
+                continue;
+            }
+            match self.run_natively(fuel - used) {
+                Ok(compiled) => used += compiled,
                 Err(trap) => self.fail(trap),
             }
         }
         self.fuel_used = self.fuel_used.saturating_add(used);
         self.status
+    }
+
+    /// Interprets until the inner loop ends, does what that has left, and returns the fuel used.
+    fn take_interpreted_turn(&mut self, fuel: u64) -> u64 {
+        let (exit, mut used, wanted_slots) = self.interpret(fuel);
+        let outcome = match exit {
+            Exit::OutOfFuel => Ok(0),
+            Exit::Slow => self.execute_slowly(),
+            Exit::NoRoom => self.make_room_for_call(wanted_slots).map(|()| 0),
+            Exit::Trap(trap) => Err(trap),
+        };
+        match outcome {
+            Ok(cost) => used += cost as u64,
+            Err(trap) => self.fail(trap),
+        }
+        if let Some(native) = &mut self.native {
+            native.note_interpreted(used);
+        }
+        used
     }
 
     fn interpret(&mut self, fuel: u64) -> (Exit, u64, usize) {
@@ -75,7 +92,7 @@ impl Instance {
             return Err(Trap::StackExhausted);
         }
         if slots + WINDOW > self.stack.len() {
-            heap::extend_to(&mut self.stack, (slots + slots / 2 + 64).min(slots_max) + WINDOW)?;
+            self.stack.extend_to((slots + slots / 2 + 64).min(slots_max) + WINDOW)?;
         }
         if depth > self.frames.len() {
             heap::extend_to(&mut self.frames, (2 * depth + 16).min(depth_max as usize))?;

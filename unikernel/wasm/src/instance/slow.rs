@@ -6,7 +6,6 @@ use core::ops::Range;
 use super::{Instance, Stop};
 use crate::code::{Instr, RETURN_PC, op};
 use crate::fuel;
-use crate::heap;
 use crate::interpreter::Frame;
 use crate::memory::CHUNK_BYTES;
 use crate::module::{Mode, Module};
@@ -232,9 +231,9 @@ impl Instance {
             self.registers.progress = 0;
             return Ok(Step { is_last: true, fuel });
         }
-        heap::reserve(&mut self.tables[table].elements, left as usize)?;
+        self.tables[table].elements.reserve(left as usize)?;
         let (piece, is_last) = self.advance(count, fuel::STEP_ELEMENTS);
-        self.tables[table].elements.resize(size + piece.len(), value);
+        self.tables[table].elements.append(piece.len(), value);
         if is_last {
             self.stack[result] = size.saturating_sub(piece.start) as u64;
         }

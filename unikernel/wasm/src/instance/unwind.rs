@@ -23,8 +23,9 @@ impl Instance {
         let mut payload = heap::with_capacity(slots)?;
         payload.extend_from_slice(&live[first..]);
         let tables = self.tables.iter().filter(|table| table.ty.element == ValType::ExnRef);
-        let elements = tables.flat_map(|table| &table.elements).map(|element| u64::from(*element));
-        let mut roots = live.iter().chain(&self.globals).copied().chain(elements);
+        let elements =
+            tables.flat_map(|table| table.elements.iter()).map(|element| u64::from(*element));
+        let mut roots = live.iter().chain(self.globals.iter()).copied().chain(elements);
         self.stack[first] =
             self.exceptions.add(Exception { tag, payload }, &mut roots, &self.limits)?;
         self.registers.pc += 1;

@@ -179,7 +179,7 @@ handler! {
             Err(why) => return trap(m, code, s, why),
         };
         let allocated = m.memory.touched_chunks() - touched;
-        let code = m.charge(code, 4 + fuel::bytes(step) + allocated * fuel::CHUNK);
+        let code = m.charge(code, fuel::BULK_STEP + fuel::bytes(step) + allocated * fuel::CHUNK);
         if done + step < length {
             m.registers.progress = (done + step) as u32;
             return jump(m, code, s, acc, m.offset(code));

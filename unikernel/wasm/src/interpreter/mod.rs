@@ -18,9 +18,10 @@ mod vectors;
 use alloc::vec::Vec;
 use core::cell::Cell;
 
-pub(crate) use pairs::pair;
+pub(crate) use pairs::{pair, unpair};
 pub(crate) use vectors::{Shape, shape};
 
+use crate::array::Array;
 use crate::code::{BURST, Instr, WINDOW, form, split};
 use crate::memory::Memory;
 use crate::module::Function;
@@ -50,7 +51,7 @@ pub(crate) struct Frame {
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) ty: TableType,
-    pub(crate) elements: Vec<u32>,
+    pub(crate) elements: Array<u32>,
 }
 
 /// Why the inner loop ended. The program counter is at the instruction that has not been executed.

@@ -141,6 +141,27 @@ pub(crate) fn pair(first: u16, second: u16) -> Option<u16> {
     Some((FIRST_PAIR + start + row * seconds.len() + column) as u16)
 }
 
+/// For each pair, the handler of its first instruction.
+static FIRSTS: [u16; vector::FIRST_HANDLER as usize - FIRST_PAIR] = {
+    let (mut firsts, mut pair, mut group) = ([0; _], 0, 0);
+    while group < GROUPS.len() {
+        let (rows, columns) = (GROUPS[group].firsts, GROUPS[group].seconds.len());
+        let mut index = 0;
+        while index < rows.len() * columns {
+            firsts[pair] = rows[index / columns];
+            pair += 1;
+            index += 1;
+        }
+        group += 1;
+    }
+    firsts
+};
+
+/// The number of the handler that an instruction had before it was paired, if it was.
+pub(crate) fn unpair(handler: u16) -> u16 {
+    FIRSTS.get(usize::from(handler).wrapping_sub(FIRST_PAIR)).copied().unwrap_or(handler)
+}
+
 pub(super) const fn register_all(handlers: &mut Handlers) {
     let (scalar, _) = handlers.split_at_mut(vector::FIRST_HANDLER as usize);
     let mut rows = ROWS;

@@ -125,7 +125,7 @@ impl Instance {
             w.u32(member.module.position(frame.pc)).u32(frame.base);
         }
         w.u32(stack.len() as u32);
-        for word in stack.iter().chain(&self.globals) {
+        for word in stack.iter().chain(self.globals.iter()) {
             w.u64(*word);
         }
         for table in &self.tables {

@@ -171,7 +171,7 @@ fn read_tables(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
         if size - ty.bounds.min as usize > instance.spare_elements() {
             return Err(TooLarge("table elements"));
         }
-        heap::extend_to(&mut instance.tables[index].elements, size)?;
+        instance.tables[index].elements.extend_to(size)?;
         for position in 0..size {
             let element = r.u32()?;
             if !instance.is_valid(Value::from_bits(ty.element, element.into())) {

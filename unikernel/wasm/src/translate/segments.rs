@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use sandbox::Page;
+
 use super::reader::Reader;
 use super::{Expect, Parser, Result};
 use crate::error::Problem::{Invalid, Malformed, TypeMismatch};
@@ -147,10 +149,10 @@ impl Parser {
             }
             empty => {
                 self.budget.take(CHUNK_BYTES)?;
-                empty.insert(heap::boxed([0; CHUNK_BYTES])?)
+                empty.insert(heap::boxed(Page([0; CHUNK_BYTES]))?)
             }
         };
-        chunk[0][offset..offset + bytes.len()].copy_from_slice(bytes);
+        chunk[0].0[offset..offset + bytes.len()].copy_from_slice(bytes);
         Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! The shorter code for Go's idioms must behave like the plain code, also for near misses of them.
 
 use base::Prng;
-use wasm::{Limits, Value};
+use wasm::{Limits, Stop, Value};
 
-use crate::support::{call, call_while_moving, instance};
+use crate::support::{call, call_while_moving, compare_with_compiled, instance, module};
 
 /// `S` is a local of 32 bits, `R` one of 64, `G` a global, `N` a number, `O` an offset and `A` an address.
 const STATEMENTS: [&str; 15] = [
@@ -86,4 +86,36 @@ fn the_build_id_changes_only_the_fuel() {
         assert!(outcomes[0] == outcomes[1], "seed {seed}: {body}");
     }
     assert!(fuel[1] + 4_000 < fuel[0], "{fuel:?}");
+}
+
+/// As in Go, a loop around a table leads to each statement, and jumps go through both.
+#[test]
+fn the_idioms_are_the_same_when_compiled() {
+    let mut returns = 0;
+    for seed in 0..600 {
+        let prng = &mut Prng::new(seed);
+        let locals = "i64 ".repeat([2, 2, 2, 247][seed as usize % 4]);
+        let mut case = |depth: u64| {
+            let statements = format!("{} {}", expand(&STATEMENTS, prng), expand(&STATEMENTS, prng));
+            format!(
+                "end block block {statements} end end
+                (if (i32.gt_s (local.tee $left (i32.sub (local.get $left) (i32.const 1))) (i32.const 0))
+                    (then (local.set $case (i32.const {})) (br {})))",
+                prng.below(5),
+                depth + 1
+            )
+        };
+        let cases = [2, 1, 0].map(&mut case).concat();
+        let module = module(&format!(
+            r#"(module (@custom "go:buildid" (before first) "") (memory 1)
+            (global (mut i32) (i32.const 64)) (global (mut i32) (i32.const 4096))
+            (func (param i32) (result i32) local.get 0)
+            (func (export "f") (param i32 i32) (local {locals}) (local $case i32) (local $left i32)
+                (local.set 2 (i64.const 0x100000010)) (local.set $left (i32.const 200))
+                loop block block block (br_table 0 1 2 (local.get $case)) {cases} end))"#
+        ));
+        let (stop, share) = compare_with_compiled(&module, Limits::default(), &[4_096, 128], seed);
+        returns += usize::from(stop == Stop::Returned && share > 0.3);
+    }
+    assert!(returns > 100, "only {returns} programs have run for long");
 }

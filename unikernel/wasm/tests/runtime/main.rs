@@ -1,6 +1,7 @@
 //! The runtime through its public interface. One program, so that the text format is linked only once.
 
 mod calls;
+mod compiled;
 mod exceptions;
 mod fuel;
 mod go;
@@ -10,3 +11,7 @@ mod modules;
 mod snapshots;
 mod spec;
 mod support;
+mod wrong_code;
+
+#[global_allocator]
+static ALLOCATOR: hostbox::Allocator = hostbox::Allocator;

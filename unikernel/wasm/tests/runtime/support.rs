@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use base::Prng;
+use hostbox::{HOST, OTHER_HOST, full_cache, run_twins};
 use wasm::{
     Chunks, Instance, Limits, Module, Restorer, Stop, TranslateError, Translator, Trap, Value,
 };
@@ -36,6 +38,35 @@ pub fn migrate(instance: &mut Instance, limits: Limits) -> Instance {
     let mut restorer = Restorer::new(Arc::clone(instance.module()), limits).unwrap();
     send_chunks(instance, Chunks::All, &mut restorer);
     restorer.finish(&instance.save_state().unwrap()).unwrap()
+}
+
+/// The fuel for a slice of a call that has had so many. Most are long enough for compiled code.
+pub fn random_slice(prng: &mut Prng, earlier: u64) -> u64 {
+    let most = 256 << prng.below(4 + u64::from((earlier + 1).ilog2()));
+    let least = if prng.chance(1, 16) { 1 } else { 133 };
+    prng.between(least, most)
+}
+
+/// Calls the export `f` compiled and interpreted, in random slices after which both must be the same. Returns
+/// how it has ended, and which share of the fuel was compiled.
+pub fn compare_with_compiled(
+    module: &Arc<Module>,
+    limits: Limits,
+    arguments: &[i32],
+    seed: u64,
+) -> (Stop, f64) {
+    let [mut compiled, mut interpreted] = [(); 2].map(|()| {
+        let mut instance = Instance::new(module.clone(), limits).unwrap();
+        assert_eq!(instance.run(u64::MAX), Stop::Returned);
+        begin(&mut instance, "f", arguments);
+        instance
+    });
+    compiled.use_code(Some(&full_cache(module, [&HOST, &OTHER_HOST][seed as usize % 2])));
+    let prng = &mut Prng::new(seed);
+    let stops = (0..)
+        .map(|earlier| run_twins(&mut compiled, &mut interpreted, random_slice(prng, earlier)));
+    let stop = stops.into_iter().find(|stop| *stop != Stop::OutOfFuel).unwrap();
+    (stop, compiled.compiled_fuel() as f64 / compiled.fuel_used() as f64)
 }
 
 /// The binary of a module in the text format.

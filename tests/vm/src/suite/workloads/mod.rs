@@ -1,6 +1,7 @@
 //! Containers as people build and operate them, through the command line. These tests need the guests.
 
 pub mod calls;
+pub mod compiler;
 pub mod example;
 pub mod files;
 pub mod history;

@@ -1,4 +1,5 @@
-//! Compares our runtime with wasmi on random modules, and with itself in slices and through snapshots.
+//! Compares our runtime with wasmi on random modules, and with itself in slices, through snapshots, and
+//! compiled.
 //!
 //! Usage: differential FIRST_SEED COUNT [FILE]
 //!
@@ -17,6 +18,9 @@ use std::sync::Arc;
 
 use base::Prng;
 use wasm::{ExternType, Limits, Module, Problem, Trap, ValType, Value};
+
+#[global_allocator]
+static ALLOCATOR: hostbox::Allocator = hostbox::Allocator;
 
 /// The visible results of a call, or its trap.
 type Ending = Result<Vec<u128>, Trap>;
@@ -41,6 +45,7 @@ struct Totals {
     calls_returned: usize,
     calls_trapped: usize,
     fuel: u64,
+    compiled_fuel: u64,
     snapshots: u64,
     valid_mutants: u64,
     differences: u64,
@@ -90,6 +95,8 @@ fn compare_runs(binary: &[u8], has_exceptions: bool, prng: &mut Prng, totals: &m
     let observed = whole.observe(&calls);
     assert_same(&observed, &sliced.observe(&calls), "the run in slices");
     assert_eq!(whole.instance.digest(), sliced.instance.digest(), "slices change the state");
+    let mut compiled = ours::Run::compiled(&module, prng.fork());
+    assert_same(&observed, &compiled.observe(&calls), "compiled code");
     if !has_exceptions {
         assert_same(&observed, &reference::observe(binary, &module, &calls), "wasmi");
     }
@@ -97,6 +104,7 @@ fn compare_runs(binary: &[u8], has_exceptions: bool, prng: &mut Prng, totals: &m
     totals.calls_returned += returned;
     totals.calls_trapped += observed.endings.len() - 1 - returned;
     totals.fuel += whole.instance.fuel_used();
+    totals.compiled_fuel += compiled.instance.compiled_fuel();
     totals.snapshots += sliced.snapshots;
 }
 
@@ -146,6 +154,7 @@ fn main() -> ExitCode {
         "calls_returned": totals.calls_returned,
         "calls_trapped": totals.calls_trapped,
         "fuel": totals.fuel,
+        "compiled_percent": 100.0 * totals.compiled_fuel as f64 / totals.fuel as f64,
         "snapshots": totals.snapshots,
         "valid_mutants": totals.valid_mutants,
         "differences": totals.differences,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use base::Prng;
+use hostbox::{HOST, OTHER_HOST, full_cache, run_twins};
 use wasm::{Chunks, ExternType, Instance, Limits, Module, Restorer, Stop, Trap, Value};
 
 use crate::{Call, Ending, Observed, host_results, visible};
@@ -14,6 +15,8 @@ fn limits() -> Limits {
 
 pub struct Run {
     pub instance: Instance,
+    /// If the instance is compiled: one that is not, and must be the same after each slice.
+    twin: Option<Instance>,
     /// Chooses slices and snapshots. Without it there are none.
     prng: Option<Prng>,
     /// The target of a copy that is in progress.
@@ -25,7 +28,32 @@ pub struct Run {
 impl Run {
     pub fn new(module: &Arc<Module>, prng: Option<Prng>) -> Run {
         let instance = Instance::new(module.clone(), limits()).unwrap();
-        Run { instance, prng, copy: None, host_calls: Vec::new(), snapshots: 0 }
+        Run { instance, twin: None, prng, copy: None, host_calls: Vec::new(), snapshots: 0 }
+    }
+
+    pub fn compiled(module: &Arc<Module>, mut prng: Prng) -> Run {
+        let cache = full_cache(module, if prng.chance(1, 2) { &HOST } else { &OTHER_HOST });
+        let mut run =
+            Run { twin: Some(Run::new(module, None).instance), ..Run::new(module, Some(prng)) };
+        run.instance.use_code(Some(&cache));
+        run
+    }
+
+    fn instances(&mut self) -> impl Iterator<Item = &mut Instance> {
+        [&mut self.instance].into_iter().chain(&mut self.twin)
+    }
+
+    fn run_slice(&mut self) -> Stop {
+        let Some(prng) = &mut self.prng else { return self.instance.run(u64::MAX) };
+        if let Some(twin) = &mut self.twin {
+            // Compiled code leaves the last hundred or so to the interpreter.
+            return run_twins(&mut self.instance, twin, 128 + (prng.below(4_096) >> prng.below(8)));
+        }
+        let stop = self.instance.run(1 + (prng.below(512) >> prng.below(10)));
+        if prng.chance(1, 3) {
+            self.copy_a_round();
+        }
+        stop
     }
 
     pub fn observe(&mut self, calls: &[Call]) -> Observed {
@@ -33,7 +61,8 @@ impl Run {
         if observed.endings[0].is_ok() {
             let module = self.instance.module().clone();
             for Call { name, arguments } in calls {
-                self.instance.call(module.exported_function(name).unwrap(), arguments).unwrap();
+                let function = module.exported_function(name).unwrap();
+                self.instances().for_each(|it| it.call(function, arguments).unwrap());
                 observed.endings.push(self.finish());
             }
             for export in module.exports() {
@@ -54,12 +83,7 @@ impl Run {
 
     fn finish(&mut self) -> Ending {
         loop {
-            let slice = |prng: &mut Prng| 1 + (prng.below(512) >> prng.below(10));
-            let stop = self.instance.run(self.prng.as_mut().map_or(u64::MAX, slice));
-            if self.prng.as_mut().is_some_and(|prng| prng.chance(1, 3)) {
-                self.copy_a_round();
-            }
-            match stop {
+            match self.run_slice() {
                 Stop::OutOfFuel => {}
                 Stop::Returned => return Ok(self.instance.results().map(visible).collect()),
                 // wasmi does not tell these two apart.
@@ -69,7 +93,7 @@ impl Run {
                     self.host_calls.push(self.instance.arguments().map(visible).collect());
                     let types = self.instance.module().function_type(import).unwrap().results;
                     let results: Vec<Value> = host_results(self.host_calls.len(), types);
-                    self.instance.resume(&results).unwrap();
+                    self.instances().for_each(|it| it.resume(&results).unwrap());
                 }
             }
         }
