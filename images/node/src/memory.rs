@@ -30,10 +30,10 @@ const NODE_BYTES: usize = MIB;
 const REPLIES_BYTES: usize = 11_500_000;
 /// The store needs room for an entry that is being applied, for replies, and for some data.
 const STORE_MIN_BYTES: usize = RESERVE_BYTES + ClientMemory::MIN.values + 256 * KIB;
-/// The store of release 0.2.0 on the smallest machine, with its hash table. That data must still fit,
-/// although the image has grown.
+/// The store of release 0.2.0 on a machine of 32 MiB, with its hash table. Other budgets shrink to keep that
+/// much, which also happens on a supported machine if shards take a large part of its heap.
 const STORE_RELEASED_BYTES: usize = 3_920_000;
-/// On the smallest machine the log shrinks for that, but it keeps room for two of the longest entries.
+/// The log shrinks for that, but it keeps room for two of the longest entries.
 const LOG_MIN_BYTES: usize = 2 * (limits::ENTRY_PAYLOAD_MAX_BYTES + limits::ENTRY_OVERHEAD_BYTES);
 /// A node accepts one more connection for this much additional memory.
 const BYTES_PER_CONNECTION: usize = 20 * KIB;
@@ -41,7 +41,7 @@ const BYTES_PER_CONNECTION: usize = 20 * KIB;
 const CONNECTIONS_PER_LARGE: usize = 100;
 /// So many further connections can have large buffers, whatever the number of connections is.
 const LARGE_MIN: usize = 28;
-/// The smallest machine gives up all but so many large buffers for its data.
+/// A node with a short heap gives up all but so many large buffers for its data.
 const LARGE_KEPT: usize = 6;
 /// Tracing gets its minimum once more for this much additional memory.
 const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
@@ -123,7 +123,7 @@ impl MemoryPlan {
         plan.store = rest - rest / TABLE_PART;
         if plan.store < STORE_MIN_BYTES {
             return Err(format!(
-                "a node needs at least 32 MiB of memory; this VM has {} MiB for its heap",
+                "a node needs at least 48 MiB of memory; this VM has {} MiB for its heap",
                 heap_bytes / MIB
             ));
         }
@@ -195,6 +195,14 @@ impl MemoryPlan {
             raft.append_in_flight_max_bytes.min(self.links / 2 - longest / 4);
     }
 
+    /// Whether a node starts with this much data, and no budget has shrunk for lack of memory. The data may
+    /// exceed [`MemoryPlan::data_bytes`]: it then takes memory from the replies until keys are deleted.
+    pub(crate) fn holds(&self, data_bytes: u64) -> bool {
+        // The budget for writes is the first to shrink.
+        self.writes == limits::KV_WRITES_IN_FLIGHT_MAX_BYTES
+            && data_bytes <= (self.store - RESERVE_BYTES) as u64
+    }
+
     /// Maximum size of this node's data, measured in the store's cells.
     pub(crate) fn data_bytes(&self) -> usize {
         self.store.saturating_sub(self.replies + RESERVE_BYTES)
@@ -242,6 +250,20 @@ mod tests {
         }
         let larger = MemoryPlan::of(heap + MIB).expect("it is enough");
         assert_eq!(larger.writes, limits::KV_WRITES_IN_FLIGHT_MAX_BYTES);
+    }
+
+    #[test]
+    fn a_full_store_of_a_release_fits_beside_the_largest_image() {
+        // Release 0.2.0 has these budgets, and the smallest image of those whose store grows with the memory.
+        let released_heap = |mib: usize| 24_215_552 + (mib - 32) * MIB;
+        let growth = 12 * MIB - 3_837_312;
+        for mib in (32..=1_024).chain([2_048, 32_768]) {
+            let data = MemoryPlan::of(released_heap(mib)).expect("it is enough").data_bytes();
+            let plan = MemoryPlan::of(released_heap(mib.max(48)) - growth).expect("it is enough");
+            assert!(plan.holds(data as u64), "{mib} MiB: {data} bytes in {plan:?}");
+            assert!(!plan.holds(plan.store as u64));
+        }
+        assert!(!MemoryPlan::of(released_heap(32) - MIB).expect("it is enough").holds(0));
     }
 
     #[test]

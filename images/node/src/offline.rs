@@ -31,6 +31,11 @@ pub fn data_bytes_in_memory(heap_bytes: usize) -> u64 {
     MemoryPlan::of(heap_bytes).map_or(0, |plan| plan.data_bytes() as u64)
 }
 
+/// Whether a node with this heap starts with so much data, and has its usual budgets.
+pub fn heap_holds(heap_bytes: usize, data_bytes: u64) -> bool {
+    MemoryPlan::of(heap_bytes).is_ok_and(|plan| plan.holds(data_bytes))
+}
+
 /// How much data a disk has room for, if its snapshots can have this size.
 pub fn data_bytes_on_disk(snapshot_max_bytes: u64) -> u64 {
     kv::machine::supported_settings(VERSION, u64::MAX, snapshot_max_bytes).store_bytes

@@ -16,12 +16,19 @@ pub const NUMBER_MAX: u16 = 254;
 pub const DISK_MIB_MIN: u32 = base::limits::DISK_MIB_MIN;
 /// The size of the largest disk.
 pub const DISK_MIB_MAX: u32 = 65_536;
-/// The least memory that a machine may have.
+/// The least memory that can be asked for. It was enough for earlier releases.
 pub const MEMORY_MIB_MIN: u32 = 32;
+/// The memory of the smallest supported machine. One for which less was asked gets this much.
+pub const SMALLEST_MACHINE_MIB: u32 = 48;
 /// The most memory that a machine may have.
 pub const MEMORY_MIB_MAX: u32 = 32_768;
 /// So much of a machine's memory is not heap, at most.
-pub const NOT_HEAP_BYTES: usize = 11_520 << 10;
+pub const NOT_HEAP_BYTES: usize = 14 << 20;
+
+/// The memory in MiB of a machine for which this much was asked.
+pub fn at_least_smallest(memory_mib: u32) -> u32 {
+    memory_mib.max(SMALLEST_MACHINE_MIB)
+}
 
 /// The network between the machines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, clap::ValueEnum)]
@@ -183,7 +190,7 @@ pub struct Description {
     /// How many of them share the connections of the mesh.
     #[serde(default = "one")]
     pub shards: u16,
-    /// Memory per node, in MiB.
+    /// The memory per node that was asked for, in MiB: see [`Description::machine_mib`].
     pub memory_mib: u32,
     /// Disk per node, in MiB.
     pub disk_mib: u32,
@@ -249,6 +256,11 @@ fn ring_size_default() -> u16 {
 pub const HTTP_OFFSET: u16 = 1_000;
 
 impl Description {
+    /// The memory of each machine, in MiB.
+    pub fn machine_mib(&self) -> u32 {
+        at_least_smallest(self.memory_mib)
+    }
+
     /// The queue pairs that the NIC of a node should have: one for the first processor, and one for each
     /// shard on another.
     pub fn queue_pairs(&self) -> u16 {

@@ -155,7 +155,7 @@ fn domain(plan: &Plan, node: &Node) -> anyhow::Result<Value> {
     Ok(json!({
         "machine": { "type": "q35" },
         "cpu": { "cores": plan.cluster.cpus, "model": "host-passthrough", "features": features },
-        "memory": { "guest": format!("{}Mi", plan.cluster.memory_mib) },
+        "memory": { "guest": format!("{}Mi", plan.cluster.machine_mib()) },
         "clock": { "utc": {} },
         "firmware": { "kernelBoot": { "container": container, "kernelArgs": node.settings } },
         "devices": {

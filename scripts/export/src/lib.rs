@@ -36,6 +36,7 @@ use hostkit::state_dir::StateDir;
 use hostkit::{file, image, interrupt};
 use launcher::creation;
 use launcher::creation::hosts::Options;
+use launcher::machines::memory;
 use launcher::secrets::{self, anchors, link_keys, token};
 use nix::fcntl::{Flock, FlockArg};
 use operations::{Location, Target};
@@ -136,6 +137,7 @@ fn for_hosts(local: &Folder, request: &Request) -> anyhow::Result<()> {
             let _ = fs::remove_dir(&folder);
         }
     })?;
+    memory::announce(plan.cluster.memory_mib, plan.cluster.machine_mib());
     let mut warnings = without_effect(Some(&plan.cluster), &request.options);
     warnings.extend(plan.layout.risks(&plan.cluster));
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));

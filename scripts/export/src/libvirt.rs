@@ -22,7 +22,7 @@ fn domain(plan: &Plan, node: &Node) -> String {
     };
     // A definition replaces an earlier one only if it has the same UUID.
     let uuid = format!("{:0>16}{:016x}", cluster.id, node.id);
-    let (cpus, memory) = (cluster.cpus, cluster.memory_mib);
+    let (cpus, memory) = (cluster.cpus, cluster.machine_mib());
     let image = escaped(&cluster.image.to_string_lossy());
     let settings = escaped(&node.settings);
     let secrets = secrets(plan, node);

@@ -23,7 +23,7 @@ pub(super) fn files(plan: &Plan, node: &Node) -> anyhow::Result<Vec<File>> {
     let name = &node.name;
     let host = &node.host.name;
     let megahertz = 1_000 * u32::from(plan.cluster.cpus);
-    let memory = plan.cluster.memory_mib + QEMU_MIB;
+    let memory = plan.cluster.machine_mib() + QEMU_MIB;
     let text = format!(
         r#"job "{name}" {{
   type        = "service"

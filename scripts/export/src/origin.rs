@@ -18,6 +18,7 @@ use hostkit::state_dir::StateDir;
 use hostkit::{file, script};
 use launcher::creation::{self, AccelOption, Options};
 use launcher::disks::{self, Format};
+use launcher::machines::memory;
 use launcher::state::{self, moved};
 use launcher::{Local, network};
 
@@ -92,9 +93,11 @@ impl Origin {
             Some(Moving { cluster: known, .. }) => {
                 moved::ensure_image(known)?;
                 last_image = fs::read(known.image()).ok();
+                let memory_mib = memory::machine_mib(known);
+                memory::announce(known.description.memory_mib, memory_mib);
+                let sized = Description { memory_mib, ..known.description.clone() };
                 // How this machine runs the nodes says nothing about the hosts.
-                let elsewhere =
-                    Description { accel: Accel::Kvm, disk_dir: None, ..known.description.clone() };
+                let elsewhere = Description { accel: Accel::Kvm, disk_dir: None, ..sized };
                 (reconfigure(local, elsewhere, request)?, local.clone())
             }
             None => (create(&staging.0, local, request)?, staging.0.clone()),

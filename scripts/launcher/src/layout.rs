@@ -25,6 +25,11 @@ pub fn start_failure(node: u16) -> Relative {
     Relative::of_node(node, "start-failure")
 }
 
+/// The file with the `--memory` that was too little for a node's data, if any was.
+pub fn short_memory(node: u16) -> Relative {
+    Relative::of_node(node, "short-memory")
+}
+
 /// The QMP socket of a node's machine.
 pub fn qmp_socket(node: u16) -> Relative {
     Relative::of_node(node, "qmp.sock")

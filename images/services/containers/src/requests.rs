@@ -31,7 +31,7 @@ const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such
 const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
 const TOO_SMALL: ServiceError = ServiceError::new(
     ErrorCode::Full,
-    "this node has too little memory for containers: give it at least 40 MiB ('coterie up --memory')",
+    "this node has too little memory for containers: give it at least 48 MiB ('coterie up --memory')",
 );
 const NO_PARTITION: ServiceError = ServiceError::new(
     ErrorCode::Full,

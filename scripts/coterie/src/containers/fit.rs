@@ -5,7 +5,7 @@
 
 use anyhow::bail;
 use api::cluster::Advice;
-use api::description::{DISK_MIB_MAX, MEMORY_MIB_MAX, MEMORY_MIB_MIN};
+use api::description::{DISK_MIB_MAX, MEMORY_MIB_MAX, SMALLEST_MACHINE_MIB};
 use api::{Answer, Cluster, Nodes, client, document};
 use operations::backups::memory_for;
 use operations::containers::{problem, rows};
@@ -137,7 +137,7 @@ fn explain(cluster: &dyn Cluster, demand: Demand, room: Room) -> anyhow::Result<
         remedies.push(format!("lower resources.memory_bytes to at most {}Ki", left >> 10));
     }
     let enough = demand.memory_bytes.saturating_add(demand.code_bytes + SUGGESTED_DATA_BYTES);
-    if let mib @ ..=MEMORY_MIB_MAX = memory_for(enough, MEMORY_MIB_MIN..MEMORY_MIB_MAX + 1) {
+    if let mib @ ..=MEMORY_MIB_MAX = memory_for(enough, SMALLEST_MACHINE_MIB..MEMORY_MIB_MAX + 1) {
         remedies.push(cluster.advice(Advice::EnlargeMemory(mib.next_power_of_two())));
     }
     let there = amount(room.memory_bytes);

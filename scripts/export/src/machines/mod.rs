@@ -13,7 +13,7 @@ use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use api::description::{Description, Http, Reads};
+use api::description::{Description, Http, Reads, at_least_smallest};
 use api::keys;
 use backup::MasterKey;
 use base::Host;
@@ -22,6 +22,7 @@ use crypto::Digest;
 use hostkit::state_dir::StateDir;
 use hostkit::{file, image, interrupt, script, text};
 use launcher::creation::DISK_MIB_DEFAULT;
+use launcher::machines::memory;
 use launcher::secrets::{link_keys, token};
 use launcher::settings::{append, tracing};
 use net::addresses::Attachment;
@@ -124,6 +125,9 @@ fn export<'a>(
     write: impl FnOnce(&Path) -> anyhow::Result<Plan<'a>>,
 ) -> anyhow::Result<()> {
     check(request)?;
+    if let Some(asked_mib) = request.options.memory_mib {
+        memory::announce(asked_mib, request.memory_mib());
+    }
     let folder = file::absolute(&request.folder)?;
     let is_new = !folder.exists();
     file::create_private_folder(&folder).with_context(|| format!("{}", folder.display()))?;
@@ -314,7 +318,7 @@ impl Plan<'_> {
 
 impl Request {
     fn memory_mib(&self) -> u32 {
-        self.options.memory_mib.unwrap_or(MEMORY_MIB_DEFAULT)
+        at_least_smallest(self.options.memory_mib.unwrap_or(MEMORY_MIB_DEFAULT))
     }
 
     fn disk_mib(&self) -> u32 {

@@ -18,7 +18,7 @@ use api::cluster::{
     Advice, ConsoleLink, DiskFate, DiskHistory, Lack, MachineKind, MachineSize, Protocol,
     ShellAnswer, StoredEntries, TrustChange,
 };
-use api::description::Description;
+use api::description::{Description, MEMORY_MIB_MAX};
 use api::folder::{Folder, Lock};
 use api::health::NodeStatus;
 use api::transport::{Credentials, LearntAnchors};
@@ -30,7 +30,7 @@ use hostkit::progress::Progress;
 use tls::Certificate;
 
 use crate::disks::{self, Problem, starts};
-use crate::machines::{launch, paused};
+use crate::machines::{launch, memory, paused};
 use crate::ports::{etcd_ports, optional};
 use crate::secrets::{self, anchors, link_keys, master, token};
 use crate::{Local, confinement, console, layout, network, serial_log, state, supervisor};
@@ -122,8 +122,8 @@ impl Cluster for Local {
     }
 
     fn machine_size(&self) -> anyhow::Result<MachineSize> {
-        let Description { memory_mib, disk_mib, .. } = self.description;
-        Ok(MachineSize { memory_mib, disk_mib })
+        let memory_mib = memory::machine_mib(self).min(MEMORY_MIB_MAX);
+        Ok(MachineSize { memory_mib, disk_mib: self.description.disk_mib })
     }
 
     fn notices(&self) -> Vec<String> {

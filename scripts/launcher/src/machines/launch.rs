@@ -5,6 +5,7 @@ use std::os::fd::AsRawFd;
 use std::process::Child;
 use std::time::Duration;
 
+use api::description::Description;
 use api::folder::Relative;
 use api::patience::Patience;
 use api::readiness::READY_TIMEOUT;
@@ -14,7 +15,7 @@ use hostkit::{clock, interrupt, script};
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 
 use crate::host::process::{self, Role};
-use crate::machines::{machine, paused};
+use crate::machines::{machine, memory, paused};
 use crate::ports::{self, etcd_ports, optional};
 use crate::secrets::{self, anchors, link_keys, token};
 use crate::state::{booted, moved, upgrade_record};
@@ -62,7 +63,10 @@ pub fn start_node(cluster: &Local, node: u16) -> anyhow::Result<Started> {
     let tap_numbers = Vec::from_iter(taps.iter().map(AsRawFd::as_raw_fd));
     token::ensure(cluster.folder.path())?;
     link_keys::ensure(cluster.folder.path(), &cluster.description, node)?;
-    let mut command = machine::command(cluster, node, &tap_numbers, format, contact);
+    let memory_mib = memory::machine_mib(cluster);
+    memory::announce(cluster.description.memory_mib, memory_mib);
+    let sized = &cluster.with(Description { memory_mib, ..cluster.description.clone() });
+    let mut command = machine::command(sized, node, &tap_numbers, format, contact);
     serial_log::record_start(cluster, node)?;
     booted::record(cluster, node);
     upgrade_record::remove_unused_images(configured);
@@ -162,7 +166,8 @@ pub fn wait_until_serving(
     Ok(())
 }
 
-/// Checks that these machines are still running.
+/// Checks that these machines are still running. One that was too small for its data is started again with
+/// more memory.
 ///
 /// # Errors
 /// If one has exited, with the last line of its log.
@@ -170,6 +175,10 @@ pub fn check_machines(cluster: &Local, children: &mut [Started]) -> anyhow::Resu
     for Started { node, child } in children {
         if let Some(status) = child.try_wait()? {
             let line = last_log_line(cluster, *node);
+            if memory::enlarge_for(cluster, *node, &line) {
+                *child = start_node(cluster, *node)?.child;
+                continue;
+            }
             return Err(record_failure(
                 cluster,
                 *node,

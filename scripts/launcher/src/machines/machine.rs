@@ -110,7 +110,7 @@ pub fn board(description: &Description, image: &Path, ram: Ram) -> Vec<String> {
     if description.counts_instructions {
         add(&COUNT_INSTRUCTIONS);
     }
-    let memory = format!("{}M", description.memory_mib);
+    let memory = format!("{}M", description.machine_mib());
     add(&["-m", &memory]);
     let shared = ram == Ram::Shared;
     let machine = match description.machine {

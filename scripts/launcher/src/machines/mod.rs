@@ -1,5 +1,6 @@
-//! The virtual machines of nodes: their command lines, their starts and stops, and their pauses.
+//! The virtual machines of nodes: their command lines, memory, starts, stops and pauses.
 
 pub mod launch;
 pub mod machine;
+pub mod memory;
 pub mod paused;

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 
 use anyhow::{Context, ensure};
 use api::activity::{self, Watched};
-use api::description::NOT_HEAP_BYTES;
+use api::description::{NOT_HEAP_BYTES, at_least_smallest};
 use api::folder::{Folder, LOCK_FILE, Lock, NAME_MAX_BYTES, Relative};
 use api::{Cluster, keys, status};
 use backup::{INDEX_GAP, Manifest, MasterKey, NewCluster, Shape};
@@ -61,7 +61,7 @@ impl Plan {
             options.is_secure = Some(true);
         }
         creation::check(&options).map_err(anyhow::Error::msg)?;
-        let memory_mib = options.memory_mib.unwrap_or(settings.memory_mib);
+        let memory_mib = at_least_smallest(options.memory_mib.unwrap_or(settings.memory_mib));
         check_memory(backup.manifest().contents.memory_bytes, memory_mib, settings.memory_mib)?;
         let nodes = options.nodes.context("the backup names no nodes")?;
         let has_ledger = creation::has_ledger(options.services.unwrap_or_default(), nodes)?;

@@ -87,7 +87,7 @@ impl Settings {
 
     /// Whether the old cluster had more nodes or memory than this one.
     pub(super) fn is_larger_than(&self, new: &Description) -> bool {
-        self.nodes.len() > new.nodes.len() || self.memory_mib > new.memory_mib
+        self.nodes.len() > new.nodes.len() || self.memory_mib > new.machine_mib()
     }
 
     /// Allows and exposes the ports in a new cluster. Returns a warning for each that it cannot have.

@@ -2,6 +2,7 @@
 
 mod founding;
 mod interface;
+mod room;
 mod upgrade;
 
 use std::fs;

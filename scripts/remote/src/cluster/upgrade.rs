@@ -14,7 +14,7 @@ use crypto::Digest;
 use hostkit::progress::Progress;
 use hostkit::{image, interrupt};
 
-use super::Remote;
+use super::{Remote, room};
 use crate::machine::{self, Machine};
 
 /// A trial lasts this much longer than the command waits, so that it does not end while it is confirmed.
@@ -49,6 +49,11 @@ impl<'a> Trials<'a> {
                 image::read_bootable(cluster.folder.state_dir(), request.image.as_deref())?;
             (image::id(&content), Some(content))
         };
+        if let Some(content) = content.as_ref().filter(|_| direction == Direction::Forward) {
+            let mut left = machines(readiness)?;
+            left.retain(|_, machine| machine.image.as_ref() != Some(&id));
+            room::check(cluster, &left, content.len())?;
+        }
         let ending = Ending { has_changed: false, has_new_formats: false };
         Ok(Trials { cluster, readiness, direction, id, content, machines: BTreeMap::new(), ending })
     }

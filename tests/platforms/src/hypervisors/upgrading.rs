@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::NODES;
 use runner::needs::require_guests;
 
 use super::World;
+use super::guest::{BIOS, BLK};
 use super::lone::IMAGE;
 use super::recovery::{await_status, check, fill, rebuild, run};
 use super::site::Site;
@@ -19,11 +20,7 @@ pub fn from_released_disk(world: &mut World) -> Result<()> {
     super::guest::require_uefi()?;
     require_guests()?;
     let mut site = Site::new(world)?;
-    fs::copy(OLD_IMAGE, site.path("old"))?;
-    fs::copy(IMAGE, site.path("new"))?;
-    let nodes = NODES.map(|node| format!("--node={}", site.address(node))).join(" ");
-    run(&site, &format!("export cloud prod --image old {nodes}"), true, "")?;
-    fs::copy(OLD_DISK, site.path("prod/coterie.qcow2"))?;
+    export_released(&site)?;
     rebuild(&mut site, "prod", &NODES)?;
     run(&site, "--context prod status --wait", true, "")?;
     fill(&site)?;
@@ -43,4 +40,35 @@ pub fn from_released_disk(world: &mut World) -> Result<()> {
     }
     await_status(&site, "prod", "healthy", NODES.len())?;
     check(&site, "prod")
+}
+
+/// An upgrade changes nothing while a machine is too small, and works once its owner has enlarged it.
+pub fn too_small(world: &mut World) -> Result<()> {
+    super::guest::require_grub()?;
+    let mut site = Site::new(world)?;
+    export_released(&site)?;
+    let start =
+        |site: &mut Site, node, mib: u32| site.start(node, (&format!("{BIOS} -m {mib}"), BLK));
+    for (node, mib) in [(1, 48), (2, 48), (3, 32)] {
+        site.install(node, "prod", node)?;
+        start(&mut site, node, mib)?;
+    }
+    run(&site, "--context prod status --wait", true, "")?;
+    run(&site, "--context prod sh 3 'kv set key value'", true, "")?;
+    let upgrade = "--context prod upgrade --image new";
+    let printed = run(&site, upgrade, false, "the memory of node 3 is too small")?;
+    ensure!(printed.contains("at least 48 MiB") && !printed.contains("writing"), "{printed}");
+    start(&mut site, 3, 48)?;
+    run(&site, "--context prod status --wait", true, "")?;
+    run(&site, upgrade, true, "upgraded")?;
+    run(&site, "--context prod sh 3 'kv get key'", true, "value").map(drop)
+}
+
+/// Creates the export `prod` with the released disk, and the images `old` and `new`.
+fn export_released(site: &Site) -> Result<()> {
+    fs::copy(OLD_IMAGE, site.path("old"))?;
+    fs::copy(IMAGE, site.path("new"))?;
+    let nodes = NODES.map(|node| format!("--node={}", site.address(node))).join(" ");
+    run(site, &format!("export cloud prod --image old {nodes}"), true, "")?;
+    Ok(fs::copy(OLD_DISK, site.path("prod/coterie.qcow2")).map(drop)?)
 }

@@ -24,13 +24,15 @@ pub const AREAS: &[Area] = &[
         full("redis-locks", 240, |world| etcd::program(world, "redis_libraries")).uses(&[STORE_CLIENTS]),
         full("traefik-redis", 300, |world| etcd::traefik(world, "redis")).uses(&[STORE_CLIENTS]),
         full("store-overload", 300, |world| etcd::overload(world, "64")).alone().uses(&[STORE_CLIENTS]),
-        full("store-overload-smallest", 300, |world| etcd::overload(world, "32"))
+        full("store-overload-smallest", 300, |world| etcd::overload(world, "48"))
             .alone().uses(&[STORE_CLIENTS]),
         full("wrong-date", 90, expiry::wrong_date),
         full("lost-date", 60, expiry::lost_date),
         full("suspended", 120, expiry::suspended),
         full("full", 180, disk::full),
         default("resized", 90, sizes::changed),
+        default("memory-raised", 90, growth::below_smallest),
+        full("memory-outgrown", 180, growth::outgrown),
     ]},
     Area { name: "etcd", summary: "etcd's API, with its client libraries", tests: &[
         default("key-space", 60, etcd::key_space::is_shared),
@@ -268,10 +270,12 @@ pub const AREAS: &[Area] = &[
         full("rolling", 240, rolling::from_release).uses(&[RELEASES, IMAGE_0_1]),
         full("rolling-last", 120, rolling::from_second_release).uses(&[IMAGE_0_2]),
         full("rolling-ledger", 300, rolling::large_ledger).alone().uses(&[IMAGE_0_2]),
+        full("rolling-full", 400, growth::full_release).uses(&[IMAGE_0_2]),
         full("bad-upgrade", 180, rolling::failures),
         full("ledger-released", 400, ledger_members::released).uses(&[CLIENTS, IMAGE_0_1, IMAGE_0_2]),
         release("rolling-remote", 600, hypervisors::upgrading::from_released_disk)
             .uses(&[IMAGE_0_3, DISK_0_3]),
+        full("rolling-small", 300, hypervisors::upgrading::too_small).uses(&[IMAGE_0_3, DISK_0_3]),
         full("ledger-gaps", 180, removals::gaps).uses(&[IMAGE_0_2]),
     ]},
     Area { name: "machines", summary: "processors, firmware, hypervisors and hosts", tests: &[

@@ -26,6 +26,7 @@ mod expiry;
 mod failures;
 mod floods;
 mod gateway;
+mod growth;
 mod health;
 mod http;
 mod install;

@@ -18,7 +18,7 @@ use super::{World, require_file, require_guests};
 
 const RELEASED: &str = "target/peers/coterie-7b64c7b";
 pub(super) const SECOND_RELEASE: &str = "target/peers/coterie-2348381";
-const CURRENT: &str = "target/coterie-node";
+pub(super) const CURRENT: &str = "target/coterie-node";
 const COUNTER: &str = "upgrade:counter";
 
 /// The released image on the released disks: forward, back, and forward for good.

@@ -17,7 +17,7 @@ const PROGRAMS: Resource = Resource {
 #[rustfmt::skip]
 pub const TESTS: &[Test] = &[
     full("scripts", 180, |world| application(world, "lua/libraries", &[])).uses(&[PROGRAMS]),
-    full("scripts-smallest", 180, |world| application(world, "lua/libraries", &["--memory", "32"]))
+    full("scripts-smallest", 180, |world| application(world, "lua/libraries", &["--memory", "48"]))
         .uses(&[PROGRAMS]),
     full("script-heartbeats", 300, |world| application(world, "lua/heartbeats", &[]))
         .alone().uses(&[PROGRAMS]),

@@ -13,13 +13,13 @@ const CLIENTS: usize = 1_000;
 /// Together with the clients, their connections to the instance are more than a node has for clients.
 const AT_ONCE: usize = 100;
 const VALUE_BYTES: usize = 10_000;
-/// What release 0.2.0 stores.
-const VALUES: usize = 120;
+/// What fits beside an image of 12 MiB.
+const VALUES: usize = 500;
 
-/// Nodes of 32 MiB serve all clients, and keep their data.
+/// Nodes of 48 MiB serve all clients, and keep their data.
 pub fn serves(world: &mut World) -> Result<()> {
     launcher::host::process::raise_file_limit()?;
-    let cluster = world.boot(&["--memory", "32"])?;
+    let cluster = world.boot(&["--memory", "48"])?;
     let instance = cluster.backend("a", 0, Kind::Http)?;
     add_instance(&cluster, "orders", instance.id, instance.port)?;
     let value = "x".repeat(VALUE_BYTES);
