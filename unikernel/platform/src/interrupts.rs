@@ -11,7 +11,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 
 use spin::Once;
 use x86_64::structures::idt::{InterruptDescriptorTable, InterruptStackFrame, PageFaultErrorCode};
-use x86_64::{instructions, set_general_handler};
+use x86_64::{VirtAddr, instructions, set_general_handler};
 
 use crate::power::{self, Exit};
 use crate::processors::{PROCESSORS_MAX, current, failure};
@@ -228,7 +228,7 @@ fn ticks() -> u64 {
 unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
     set_general_handler!(table, exception, 0..32);
     // SAFETY: the task state of each processor has stacks at these indices; a fault on an exhausted stack
-    // must not push its frame there.
+    // must not push its frame there. The timer's handlers return from an interrupt.
     unsafe {
         let address = table.page_fault.handler_addr();
         table.page_fault.set_handler_addr(address).set_stack_index(0);
@@ -236,33 +236,33 @@ unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
         table.general_protection_fault.set_handler_addr(address).set_stack_index(0);
         let address = table.double_fault.handler_addr();
         table.double_fault.set_handler_addr(address).set_stack_index(1);
+        table[VECTOR_TICK].set_handler_addr(VirtAddr::from_ptr(with_r14::<false> as *const ()));
+        table[VECTOR_WATCHDOG].set_handler_addr(VirtAddr::from_ptr(with_r14::<true> as *const ()));
     }
     for vector in VECTOR_DEVICE_FIRST..VECTOR_DEVICE_FIRST + DEVICE_VECTORS {
         table[vector].set_handler_fn(wake);
     }
     table[VECTOR_SERIAL].set_handler_fn(input);
     table[VECTOR_CHANGE].set_handler_fn(change);
-    table[VECTOR_WATCHDOG].set_handler_fn(watched_tick);
     table[VECTOR_SPURIOUS].set_handler_fn(spurious);
-    table[VECTOR_TICK].set_handler_fn(tick);
     table[VECTOR_CALL].set_handler_fn(wake);
 }
 
-extern "x86-interrupt" fn tick(frame: InterruptStackFrame) {
+/// Passes R14 to the timer's handler, in the place where an exception has its error code.
+#[unsafe(naked)]
+unsafe extern "C" fn with_r14<const IS_WATCHED: bool>() {
+    core::arch::naked_asm!("push r14", "jmp {}", sym tick::<IS_WATCHED>)
+}
+
+extern "x86-interrupt" fn tick<const IS_WATCHED: bool>(frame: InterruptStackFrame, r14: u64) {
     switch::begin_handler(&frame);
     own_counts().ticks.fetch_add(1, Ordering::Relaxed);
     apic::note_timer_fired();
+    if IS_WATCHED {
+        watchdog::handle_timer(frame.instruction_pointer.as_u64());
+    }
     apic::end_of_interrupt();
-    switch::handle_tick(&frame);
-}
-
-extern "x86-interrupt" fn watched_tick(frame: InterruptStackFrame) {
-    switch::begin_handler(&frame);
-    COUNTS[0].ticks.fetch_add(1, Ordering::Relaxed);
-    apic::note_timer_fired();
-    watchdog::handle_timer(frame.instruction_pointer.as_u64());
-    apic::end_of_interrupt();
-    switch::handle_tick(&frame);
+    switch::handle_tick(&frame, r14 as i64);
 }
 
 extern "x86-interrupt" fn page_fault(mut frame: InterruptStackFrame, code: PageFaultErrorCode) {

@@ -98,7 +98,8 @@ pub trait Sandbox: Send {
     fn heap_bytes(&self) -> usize;
 
     /// Runs the code at the offset `entry`, with nothing of the caller in the registers. After a fault, the
-    /// code continues at `on_fault`, with its registers unchanged.
+    /// code continues at `on_fault`, with its registers unchanged. Code that takes long must keep
+    /// counting R14 down towards 0, or it is killed much sooner.
     ///
     /// # Errors
     /// If there is no memory to prepare the processor. Nothing has run then.

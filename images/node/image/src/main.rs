@@ -126,7 +126,7 @@ fn or_refuse<V>(result: Result<V, DeviceError>, unsupported: &[Unsupported]) -> 
 fn pool(arena: &mut Option<Region>, buffers: usize, buffer_bytes: usize) -> Pool {
     match platform::devices::cut(arena, buffers * buffer_bytes) {
         Some(region) => Pool::new(region, buffer_bytes),
-        None => refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more"),
+        None => refuse(Exit::Device, &"the machine has too little memory: give it 48 MiB or more"),
     }
 }
 

@@ -18,7 +18,7 @@ const REQUESTS: usize = 2 * CONNECTIONS;
 /// The loads by name, the lighter one first.
 const LOADS: [(&str, Pace); 2] = [("open", Pace::Limited(64)), ("busy", Pace::Closed)];
 /// The sizes that are tried, in MiB. `scripts/cluster` allows no smaller machine.
-const SMALLEST_MIB: u32 = 32;
+const SMALLEST_MIB: u32 = 48;
 const LARGEST_MIB: u32 = 168;
 
 pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {

@@ -165,6 +165,7 @@ pub const AREAS: &[Area] = &[
         full("containers-many", 120, containers::many),
         default("migration", 90, migration::moves),
         default("compiled", 120, workloads::compiler::moves_and_traps),
+        full("compiled-memory", 120, workloads::compiler::gives_way),
         full("wrong-code", 300, workloads::compiler::wrong_code).uses(&[ADVERSARY]),
         default("scheduling", 90, scheduling::places),
         default("updates", 120, workloads::updates::cannot_hurt),

@@ -20,7 +20,7 @@ use x86_64::structures::tss::TaskStateSegment;
 use x86_64::{PhysAddr, PrivilegeLevel, VirtAddr};
 
 use super::space::{self, Stamp, address_of};
-use super::switch;
+use super::switch::{self, Progress};
 use crate::paging::Table;
 use crate::processors::{PROCESSORS_MAX, current};
 use crate::{apic, heap, interrupts};
@@ -54,7 +54,7 @@ pub(super) struct Prepared {
     /// The following are about the current run.
     pub(super) on_fault: Cell<u64>,
     pub(super) outcome: Cell<Outcome>,
-    pub(super) ticks: Cell<u32>,
+    pub(super) progress: Cell<Progress>,
 }
 
 static ALL: [AtomicPtr<Prepared>; PROCESSORS_MAX] =
@@ -126,7 +126,7 @@ fn prepare() -> Result<&'static Prepared, OutOfMemory> {
         kernel_data: GsBase::read(),
         on_fault: Cell::new(0),
         outcome: Cell::new(Outcome::Left),
-        ticks: Cell::new(0),
+        progress: Cell::new(Progress::START),
     }));
     ALL[number].store(own, Relaxed);
     // SAFETY: the segments exist now.

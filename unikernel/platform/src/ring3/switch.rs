@@ -2,6 +2,7 @@
 //!
 //! The timer ends code that does not leave. Time alone proves nothing, because the machine may have been
 //! paused or starved. So, as the watchdog does, it counts the interrupts that one run takes.
+//! Code that is merely slow, because QEMU is translating it, shows its progress in R14.
 
 use base::Duration;
 use sandbox::{Outcome, SANDBOX_BYTES};
@@ -16,8 +17,11 @@ use crate::processors::{PROCESSORS_MAX, current};
 use crate::{apic, watchdog};
 
 const TICK: Duration = Duration::from_millis(10);
-/// A correct run takes a fraction of one tick, or a few while QEMU translates it.
-const TICKS_MAX: u32 = 20;
+/// Setting the timer is an exit to the hypervisor, so a run begins with any setting up to this.
+const FIRST_TICK_MAX: Duration = Duration::from_millis(100);
+/// A run is ended after so many ticks without progress, or after so many in all.
+const STALLS_MAX: u32 = 10;
+const TICKS_MAX: u32 = 500;
 /// The size of the code to which `syscall` leads on each processor.
 const ENTRY_BYTES: u64 = 16;
 
@@ -26,6 +30,19 @@ core::arch::global_asm!(
     processors = const PROCESSORS_MAX,
     entry_bytes = const ENTRY_BYTES,
 );
+
+/// What the timer has seen of a run.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    ticks: u32,
+    stalls: u32,
+    /// R14 at the previous tick.
+    counter: i64,
+}
+
+impl Progress {
+    pub(super) const START: Progress = Progress { ticks: 0, stalls: 0, counter: i64::MAX };
+}
 
 unsafe extern "C" {
     fn ring3_enter(address: u64, number: usize, interrupt_stack: *mut u64, has_avx: bool);
@@ -52,8 +69,8 @@ pub(super) unsafe fn run(own: &Prepared, entry: u64, on_fault: u64) -> Outcome {
     }
     own.on_fault.set(on_fault);
     own.outcome.set(Outcome::Left);
-    own.ticks.set(0);
-    apic::fire_within(TICK);
+    own.progress.set(Progress::START);
+    apic::fire_within(FIRST_TICK_MAX);
     // SAFETY: as the caller says. It returns like any function, with interrupts disabled.
     unsafe { ring3_enter(BASE + entry, own.number, own.interrupt_stack, own.has_avx) };
     own.repair_segments();
@@ -81,13 +98,16 @@ pub(crate) fn begin_unmaskable_handler() {
     processor::interrupted().inspect(|own| current::set(own.number));
 }
 
-/// Handles the timer, after the end of its interrupt. Does not return if that ends a run.
+/// Handles the timer, after the end of its interrupt. `counter` is R14. Does not return if that ends a run.
 #[inline]
-pub(crate) fn handle_tick(frame: &InterruptStackFrame) {
+pub(crate) fn handle_tick(frame: &InterruptStackFrame, counter: i64) {
     let Some(own) = interrupted(frame) else { return };
-    if own.ticks.replace(own.ticks.get() + 1) >= TICKS_MAX {
+    let Progress { ticks, stalls, counter: before } = own.progress.get();
+    let stalls = stalls + u32::from(!(0..before).contains(&counter));
+    if stalls >= STALLS_MAX || ticks >= TICKS_MAX {
         kill(own);
     }
+    own.progress.set(Progress { ticks: ticks + 1, stalls, counter });
     apic::fire_within(TICK);
 }
 

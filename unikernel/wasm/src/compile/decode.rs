@@ -91,6 +91,12 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Whether the table at this index may be that by which Go resumes a function. It mostly takes case 0.
+    pub(super) fn is_dispatch(&self, at: usize) -> bool {
+        const DISPATCH_END: usize = 3;
+        at < DISPATCH_END
+    }
+
     /// All places to which the table at this index leads.
     pub(super) fn table_entries(&self, at: usize) -> impl Iterator<Item = usize> {
         (0..=self.code[at].imm()).map(move |case| self.table_entry(at, case))

@@ -38,10 +38,8 @@ pub(crate) mod context {
     pub(crate) const VECTORS: usize = REGISTERS + 16;
     /// The address at which the code is entered.
     pub(crate) const ENTRY: usize = VECTORS + 16;
-    /// The address that no frame may exceed.
-    pub(crate) const STACK_LIMIT: usize = ENTRY + 1;
     /// The size of the memory.
-    pub(crate) const PAGES: usize = STACK_LIMIT + 1;
+    pub(crate) const PAGES: usize = ENTRY + 1;
     /// The number of words.
     pub(crate) const WORDS: usize = 512;
 }
@@ -49,13 +47,17 @@ pub(crate) mod context {
 /// The address of the current frame.
 pub(crate) const FRAME: Reg = RBP;
 /// The fuel that is left, plus the [debt](super::Site::debt). Compiled code leaves when it is negative.
+/// A sandbox watches this register.
 pub(crate) const FUEL: Reg = Reg(14);
 /// The address of [`MEMORY`], from which all other data is reached as well.
 pub(super) const ORIGIN: Reg = Reg(15);
 /// The registers that hold slots. RAX and XMM0 are for the accumulator; RCX, RDX, XMM1 and XMM2 for scratch.
 pub(crate) const INTEGER_PINS: [Reg; 9] =
     [Reg(3), Reg(6), Reg(7), Reg(8), Reg(9), Reg(10), Reg(11), Reg(12), Reg(13)];
-pub(crate) const FLOAT_PINS: core::ops::Range<u8> = 3..16;
+pub(crate) const FLOAT_PINS: core::ops::Range<u8> = 3..14;
+/// The address that no frame may exceed. Under emulation, any register is much faster than memory.
+pub(crate) const STACK_LIMIT: Xmm = Xmm(14);
+pub(crate) const FIRST_GLOBAL: Xmm = Xmm(15);
 pub(crate) const XMM0: Xmm = Xmm(0);
 pub(super) const XMM1: Xmm = Xmm(1);
 pub(super) const XMM2: Xmm = Xmm(2);

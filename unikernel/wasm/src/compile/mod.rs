@@ -17,7 +17,7 @@ pub(crate) use analysis::{Pin, Pins};
 pub(crate) use decode::Class;
 use sandbox::Processor;
 pub(crate) use stubs::Stubs;
-pub(crate) use x86::{RAX, RCX, RDX, RSP, Reg};
+pub(crate) use x86::{RAX, RCX, RDX, RSP, Reg, Xmm};
 
 use crate::heap::{self, OutOfMemory};
 use crate::module::Module;
@@ -49,8 +49,7 @@ pub(crate) enum Acc {
     Pending(Class, u8),
 }
 
-/// A place in the machine code that stands for the moment before an instruction. Pinned slots are in their
-/// registers there.
+/// A place in the machine code that stands for the moment before an instruction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Site {
     /// From the start of the function's code.
@@ -59,6 +58,8 @@ pub(crate) struct Site {
     /// The fuel that has been used, but not yet subtracted from its register.
     pub(crate) debt: u8,
     pub(crate) acc: Acc,
+    /// A bit for each pin whose slot is outdated. At an entry, all pins may be loaded.
+    pub(crate) dirty: u32,
 }
 
 /// What the runtime has to know about the code of a function. All lists are in the order of the code.
@@ -118,7 +119,7 @@ impl Job {
     /// About the most memory that the job for a function takes.
     pub(crate) fn likely_bytes(module: &Module, function: u32) -> usize {
         const FIXED_BYTES: usize = 16 << 10;
-        const BYTES_PER_INSTRUCTION: usize = 56;
+        const BYTES_PER_INSTRUCTION: usize = 64;
         FIXED_BYTES + BYTES_PER_INSTRUCTION * module.code_of(function).len()
     }
 
@@ -142,7 +143,7 @@ impl Job {
                 }
                 Phase::Marking => analysis::mark_targets(&source, at, emitter.labels),
                 Phase::Weighing(weights) => {
-                    weights.add(&source, at, &emitter.labels[at]);
+                    weights.add(&source, at, emitter.labels);
                     1
                 }
                 Phase::Emitting => emitter.emit_next()?,

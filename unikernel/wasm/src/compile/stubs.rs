@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::layout::{
-    CALL_REFUSED, FLOAT_PINS, FRAME, FUEL, INTEGER_PINS, MEMORY, ORIGIN, RETURNED, XMM0, XMM1,
-    context, context_word,
+    CALL_REFUSED, FIRST_GLOBAL, FLOAT_PINS, FRAME, FUEL, INTEGER_PINS, MEMORY, ORIGIN, RETURNED,
+    STACK_LIMIT, XMM0, XMM1, context, context_word,
 };
 use super::x86::{
     Alu, Assembler, Cc, IMUL, JMP, MOV, MOVD, MOVD_STORE, MOVUPS, MOVUPS_STORE, MOVZX_8, MOVZX_16,
@@ -73,7 +73,7 @@ fn leave(a: &mut Assembler, exit_code: &[u8]) -> [u32; 2] {
     let with_floats = a.here();
     float_pins().for_each(|it| a.sse(MOVD_STORE.wide(), it, saved_vector(it)));
     let without = a.here();
-    a.sse(MOVD_STORE.wide(), XMM0, saved_vector(XMM0));
+    [XMM0, FIRST_GLOBAL].into_iter().for_each(|it| a.sse(MOVD_STORE.wide(), it, saved_vector(it)));
     for register in [RAX, RCX, RDX, RSP, FUEL].into_iter().chain(INTEGER_PINS) {
         a.int(STORE.wide(), register, saved(register));
     }
@@ -87,6 +87,7 @@ fn enter(a: &mut Assembler) -> [u32; 2] {
     float_pins().for_each(|it| a.sse(MOVD.wide(), it, saved_vector(it)));
     let without = a.here();
     a.relative_to(Relative::Lea(ORIGIN), MEMORY);
+    [STACK_LIMIT, FIRST_GLOBAL].into_iter().for_each(|it| a.sse(MOVD.wide(), it, saved_vector(it)));
     for register in [RAX, RSP, FRAME, FUEL].into_iter().chain(INTEGER_PINS) {
         a.int(MOV.wide(), register, saved(register));
     }

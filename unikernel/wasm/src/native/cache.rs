@@ -1,7 +1,7 @@
 //! Decides which functions of a module are compiled, and compiles them in steps.
 //!
 //! The interpreter counts nothing. An instance samples where it is, and a function is compiled once it has
-//! cost the interpreter several times what compiling it costs.
+//! cost the interpreter somewhat more than compiling it costs.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -34,9 +34,9 @@ pub(super) struct Costs {
     pub(super) switch: u32,
 }
 
-const REAL: Costs = Costs { warm_up: 1_000_000, per_instruction: 500, switch: 150 };
+const REAL: Costs = Costs { warm_up: 1_000_000, per_instruction: 150, switch: 150 };
 /// QEMU has to translate the compiler, and then all that it produces.
-const EMULATED: Costs = Costs { warm_up: 4_000_000, per_instruction: 2_000, switch: 300 };
+const EMULATED: Costs = Costs { warm_up: 2_000_000, per_instruction: 400, switch: 300 };
 /// For a module that is compiled as a whole.
 const NONE: Costs = Costs { warm_up: 0, per_instruction: 0, switch: 0 };
 

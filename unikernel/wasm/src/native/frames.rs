@@ -13,7 +13,7 @@ use crate::trap::Trap;
 
 /// Compiled code can return through so many of the calls that were active when it was entered.
 const INHERITED_MAX: usize = 12;
-const CACHED_CALLS: usize = 32;
+const CACHED_CALLS: usize = 512;
 
 /// A call in compiled code.
 #[derive(Clone, Copy)]
@@ -26,26 +26,34 @@ struct Call {
     frame_slots: u16,
 }
 
-/// The latest call at each depth. Most of them are still active at the next switch.
-pub(super) struct CallCache([Option<Call>; CACHED_CALLS]);
+/// Calls that were looked up recently, in the places for both of their keys.
+pub(super) struct CallCache([Call; CACHED_CALLS]);
 
 impl CallCache {
     pub(super) fn new() -> CallCache {
-        CallCache([None; CACHED_CALLS])
+        CallCache(
+            [Call { pc: u32::MAX, offset: u32::MAX, arguments: 0, frame_slots: 0 }; CACHED_CALLS],
+        )
+    }
+
+    fn place(key: u32) -> usize {
+        (key ^ key >> CACHED_CALLS.ilog2()) as usize % CACHED_CALLS
     }
 
     #[inline]
     fn get(
         &mut self,
-        depth: usize,
-        is_it: impl Fn(&Call) -> bool,
+        key: u32,
+        key_of: fn(&Call) -> u32,
         find: impl FnOnce() -> Option<Call>,
     ) -> Option<Call> {
-        let cached = &mut self.0[depth % CACHED_CALLS];
-        if !cached.as_ref().is_some_and(is_it) {
-            *cached = find();
+        let cached = self.0[CallCache::place(key)];
+        if key_of(&cached) == key && key != u32::MAX {
+            return Some(cached);
         }
-        *cached
+        find().inspect(|call| {
+            [call.pc, call.offset].into_iter().for_each(|key| self.0[CallCache::place(key)] = *call)
+        })
     }
 }
 
@@ -78,7 +86,7 @@ impl<'a> NativeStack<'a> {
         let mut stack = NativeStack { module, library, base, bottom: top, depth, frame_base };
         for frame in instance.frames[..depth].iter().rev().take(INHERITED_MAX) {
             let find = || stack.call_before(frame.pc);
-            let Some(call) = calls.get(stack.depth - 1, |it| it.pc == frame.pc, find) else {
+            let Some(call) = calls.get(frame.pc, |it| it.pc, find) else {
                 break;
             };
             words[stack.bottom] = stack.address(call.offset);
@@ -102,8 +110,7 @@ impl<'a> NativeStack<'a> {
     }
 
     #[cold]
-    fn call_returning_to(&self, address: u64) -> Option<Call> {
-        let offset = address.wrapping_sub(self.address(0)).try_into().ok()?;
+    fn call_returning_to(&self, offset: u32) -> Option<Call> {
         let compiled = self.library.function_at(offset)?;
         self.call(compiled.index, compiled.site_at(&compiled.map.returns, offset)?.pc + 1, offset)
     }
@@ -138,8 +145,9 @@ impl<'a> NativeStack<'a> {
         instance.make_room(0, addresses.len())?;
         for &address in addresses.iter().rev() {
             let (depth, base) = (instance.registers.depth as usize, instance.registers.base);
-            let is_it = |call: &Call| self.address(call.offset) == address;
-            let call = calls.get(depth, is_it, || self.call_returning_to(address));
+            let offset =
+                address.wrapping_sub(self.address(0)).try_into().map_err(|_| Trap::Internal)?;
+            let call = calls.get(offset, |it| it.offset, || self.call_returning_to(offset));
             let call = call.filter(|it| fits(instance, it.frame_slots)).ok_or(Trap::Internal)?;
             instance.frames[depth] = Frame { pc: call.pc, base };
             instance.registers.depth += 1;

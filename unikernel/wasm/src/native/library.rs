@@ -47,14 +47,14 @@ struct Shelf {
     compiled: OnceBox<[Compiled; 1]>,
     /// The fuel that the function has used in the interpreter, by the samples.
     heat: AtomicU32,
-    /// The index of the function that was published as the one with the number of this shelf.
-    in_order: AtomicU32,
 }
 
 pub(super) struct Library {
     pub(super) stubs: Stubs,
     /// One for each function.
     shelves: Vec<Shelf>,
+    /// The offset and the index of each published function, in the order of the code.
+    starts: Vec<[AtomicU32; 2]>,
     function_count: AtomicUsize,
     pub(super) directory: Vec<Box<SharedPage>>,
     pages: Vec<OnceBox<SharedPage>>,
@@ -79,12 +79,14 @@ impl Library {
         let code_bytes: usize = module.banks.iter().map(|bank| size_of_val(&bank[..])).sum();
         let pages_max =
             ((EXPANSION * code_bytes).min(CODE_MAX_BYTES / 2)) / PAGE_BYTES + SPARE_PAGES;
-        let lists_bytes = functions * size_of::<Shelf>() + pages_max * size_of::<usize>();
+        let lists_bytes =
+            functions * size_of::<(Shelf, [u32; 2])>() + pages_max * size_of::<usize>();
         share.grow(lists_bytes + directory_pages * PAGE_BYTES)?;
         let (stubs, code) = Stubs::assemble(exit_code)?;
         let mut library = Library {
             stubs,
             shelves: Vec::new(),
+            starts: Vec::new(),
             function_count: AtomicUsize::new(0),
             directory: heap::with_capacity(directory_pages)?,
             pages: Vec::new(),
@@ -92,6 +94,7 @@ impl Library {
             end: AtomicUsize::new(0),
         };
         heap::extend_to(&mut library.shelves, functions)?;
+        heap::extend_to(&mut library.starts, functions)?;
         heap::extend_to(&mut library.pages, pages_max)?;
         for _ in 0..directory_pages {
             library.directory.push(new_page()?);
@@ -107,11 +110,9 @@ impl Library {
 
     /// The function whose code may include an offset.
     pub(super) fn function_at(&self, offset: u32) -> Option<&Compiled> {
-        let published = &self.shelves[..self.function_count.load(Acquire)];
-        let compiled = |shelf: &Shelf| self.compiled(shelf.in_order.load(Relaxed));
-        let following =
-            published.partition_point(|it| compiled(it).is_some_and(|it| it.offset <= offset));
-        compiled(&published[following.checked_sub(1)?])
+        let published = &self.starts[..self.function_count.load(Acquire)];
+        let following = published.partition_point(|[start, _]| start.load(Relaxed) <= offset);
+        self.compiled(published[following.checked_sub(1)?][1].load(Relaxed))
     }
 
     pub(super) fn heat(&self, function: u32) -> &AtomicU32 {
@@ -142,7 +143,8 @@ impl Library {
         share.grow(map_bytes)?;
         _ = self.shelves[index as usize].compiled.set(compiled);
         let count = self.function_count.load(Relaxed);
-        self.shelves[count].in_order.store(index, Relaxed);
+        self.starts[count][0].store(offset, Relaxed);
+        self.starts[count][1].store(index, Relaxed);
         self.function_count.store(count + 1, Release);
         let (entry, reference) = (
             layout::directory_entry(offset, module.functions[index as usize].ty),

@@ -9,8 +9,10 @@ use super::frames::{self, NativeStack};
 use super::library::{Compiled, Library};
 use super::space::{Context, Space};
 use crate::code::WINDOW;
-use crate::compile::layout::{CALL_REFUSED, CODE, FRAME, FUEL, RETURNED, STACK, XMM0, context};
-use crate::compile::{Acc, Class, FUEL_MARGIN, Pin, RAX, RCX, RDX, RSP, Reg, Site};
+use crate::compile::layout::{
+    CALL_REFUSED, CODE, FIRST_GLOBAL, FRAME, FUEL, RETURNED, STACK, STACK_LIMIT, XMM0, context,
+};
+use crate::compile::{Acc, Class, FUEL_MARGIN, Pin, RAX, RCX, RDX, RSP, Reg, Site, Xmm};
 use crate::instance::Instance;
 use crate::interpreter::Frame;
 use crate::module::Module;
@@ -47,6 +49,10 @@ enum Exit<'a> {
 
 fn register(register: Reg) -> usize {
     context::REGISTERS + usize::from(register.0)
+}
+
+fn vector(register: Xmm) -> usize {
+    context::VECTORS + usize::from(register.0)
 }
 
 fn word_of(pin: &Pin) -> usize {
@@ -103,7 +109,8 @@ impl<'a> Switch<'a> {
         words[register(FRAME)] = slot_address(instance.registers.base as usize);
         words[register(FUEL)] = fuel + u64::from(entry.debt);
         words[context::ENTRY] = base + u64::from(CODE + function.offset + entry.offset);
-        words[context::STACK_LIMIT] = slot_address(instance.stack.len() - WINDOW);
+        words[vector(FIRST_GLOBAL)] = instance.globals.first().copied().unwrap_or(0);
+        words[vector(STACK_LIMIT)] = slot_address(instance.stack.len() - WINDOW);
         words[context::PAGES] = instance.memories[0].pages().into();
         stack
     }
@@ -148,6 +155,9 @@ impl<'a> Switch<'a> {
             _ => stack.read(instance, pointer, self.space.context())?,
         }
         let (words, _) = self.space.context();
+        if let Some(global) = instance.globals.first_mut() {
+            *global = words[vector(FIRST_GLOBAL)];
+        }
         let Exit::Site(function, site) = exit else {
             let has_returned = matches!(exit, Exit::Returned);
             let Frame { pc, base } = pop_frame(instance).ok_or(Trap::Internal)?;
@@ -162,7 +172,7 @@ impl<'a> Switch<'a> {
         }
         instance.registers.pc = site.pc;
         let slots = &mut instance.stack[instance.registers.base as usize..];
-        instance.registers.acc = restore_slots(slots, function, site.acc, words);
+        instance.registers.acc = restore_slots(slots, function, site, words);
         Ok(site.debt)
     }
 }
@@ -173,15 +183,17 @@ fn pop_frame(instance: &mut Instance) -> Option<Frame> {
 }
 
 /// Stores what was only in registers, and returns the accumulator.
-fn restore_slots(slots: &mut [u64], function: &Compiled, acc: Acc, words: &Context) -> u64 {
-    for pin in function.map.pins.all() {
+fn restore_slots(slots: &mut [u64], function: &Compiled, site: Site, words: &Context) -> u64 {
+    for (pin, _) in
+        function.map.pins.all().iter().zip(0..).filter(|(_, bit)| site.dirty >> bit & 1 == 1)
+    {
         slots[usize::from(pin.slot)] = words[word_of(pin)];
     }
     let in_register = |class| match class {
         Class::Integer => words[register(RAX)],
-        Class::Float => words[context::VECTORS + usize::from(XMM0.0)],
+        Class::Float => words[vector(XMM0)],
     };
-    match acc {
+    match site.acc {
         Acc::Bare(class) | Acc::Held(class, _) => in_register(class),
         Acc::Slot(slot) => slots[usize::from(slot)],
         Acc::Pending(class, slot) => {

@@ -65,15 +65,15 @@ fn start_compiled_server(cluster: &Cluster) -> Result<(Stream, u16)> {
     Ok((stream, home))
 }
 
-/// Runs a program in the text format once.
-fn run_text(cluster: &Cluster, name: &str, functions: &str) -> Result<()> {
+/// Runs a program in the text format once, with a further option.
+fn run_text(cluster: &Cluster, name: &str, functions: &str, option: &str) -> Result<()> {
     let text = format!(r#"(module (memory (export "memory") 1) {functions})"#);
     let buffer = wast::parser::ParseBuffer::new(&text)?;
     let file = cluster.folder().join(format!("{name}.wasm"));
     fs::write(&file, wast::parser::parse::<wast::Wat<'_>>(&buffer)?.encode()?)?;
     let file = file.to_str().context("the path is no text")?;
     // It fails if the program has already trapped.
-    cluster.attempt(&["run", file, "--no-port", "--restart", "never", "--cpu-limit", "0"]).map(drop)
+    cluster.attempt(&["run", file, "--no-port", "--restart", "never", option]).map(drop)
 }
 
 /// A compiled server moves to a node that only interprets, and back, in the middle of requests.
@@ -103,6 +103,7 @@ pub fn moves_and_traps(world: &mut World) -> Result<()> {
         r#"(func $read (param i32) (drop (i32.load (i32.shr_u (local.get 0) (i32.const 7)))))
         (func $scan (export "_start") (local i32)
             (loop (call $read (local.tee 0 (i32.add (local.get 0) (i32.const 1)))) (br 0)))"#,
+        "--cpu-limit=0",
     )?;
     let trace = ["trapped: out of bounds memory access", "in read", "in scan"];
     wait::retry("the program traps", WITHIN, || cluster.prints(&["logs", "stray"], &trace))
@@ -122,6 +123,33 @@ fn stays_interpreted_if_told(cluster: &Cluster) -> Result<()> {
     cluster.run(&["rm", "plain"]).map(drop)
 }
 
+/// New programs get the memory that compiled code has had, and the server that loses it goes on.
+pub fn gives_way(world: &mut World) -> Result<()> {
+    /// Four of these leave a node of 64 MiB less than a load may need.
+    const DATA_BYTES: usize = 900_000;
+    require_guests()?;
+    let cluster = &world.boot(&["--nodes", "1"])?;
+    let (mut stream, _) = start_compiled_server(cluster)?;
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        let data = name.repeat(DATA_BYTES);
+        run_text(
+            cluster,
+            name,
+            &format!(r#"(data "{data}") (func (export "_start") (loop (br 0)))"#),
+            "--no-compile",
+        )?;
+        nodes_of(cluster, 1, name)?;
+    }
+    let bytes = cluster.metric(1, "coterie_compiled_code_bytes")?;
+    ensure!(bytes == 0, "{bytes} bytes of code have stayed");
+    names
+        .into_iter()
+        .try_for_each(|name| stream.ask_around(|| cluster.run(&["rm", name]).map(drop)))?;
+    wait_until_compiled(cluster, 1, "web", || stream.ask_around(|| Ok(())))?;
+    ensure_no_restart(cluster, "web")
+}
+
 /// Wrong machine code ends its own program, on the first processor and on a worker. The node and a compiled
 /// neighbour go on.
 pub fn wrong_code(world: &mut World) -> Result<()> {
@@ -133,7 +161,7 @@ pub fn wrong_code(world: &mut World) -> Result<()> {
             let program = format!(
                 r#"(func (@name "machine-code:{code}")) (func (export "_start") (loop (call 0) (br 0)))"#
             );
-            run_text(cluster, name, &program)?;
+            run_text(cluster, name, &program, "--cpu-limit=0")?;
             wait::until(&format!("{name} is ended"), WITHIN, || {
                 stream.ask_around(|| Ok(cluster.run(&["logs", name])?.contains(ENDED)))
             })?;

@@ -7,10 +7,11 @@
 use super::super::Stubs;
 use super::super::decode::Class;
 use super::super::layout::{
-    self, CODE, DIRECTORY, FRAME, FUEL, ORIGIN, TABLE, TABLE_ELEMENTS_MAX, context, context_word,
-    from_origin,
+    self, CODE, DIRECTORY, FRAME, FUEL, ORIGIN, STACK_LIMIT, TABLE, TABLE_ELEMENTS_MAX, from_origin,
 };
-use super::super::x86::{Alu, CALL, Cc, LEA, MOV, RAX, RCX, RDX, RET, Relative, Rm, STORE};
+use super::super::x86::{
+    Alu, CALL, Cc, LEA, MOV, MOVD_STORE, RAX, RCX, RDX, RET, Relative, Rm, STORE,
+};
 use super::values::Place;
 use super::{Acc, Emitter, UNCHECKED_MAX};
 use crate::code::{CLEARED_BY_CALL, Instr, SCRATCH_SLOTS, form, op};
@@ -23,7 +24,7 @@ impl Emitter<'_> {
     pub(super) fn prologue(&mut self) {
         let function = self.source.function;
         let asm = self.asm();
-        asm.int(MOV.wide(), RCX, context_word(context::STACK_LIMIT));
+        asm.sse(MOVD_STORE.wide(), STACK_LIMIT, RCX);
         asm.int(Alu::Sub.op().wide(), RCX, FRAME);
         asm.immediate(Alu::Sub, true, RCX.into(), 8 * i32::from(function.frame_slots));
         asm.int(Alu::Or.op().wide(), RCX, FUEL);
@@ -33,7 +34,6 @@ impl Emitter<'_> {
             CLEARED_BY_CALL as u32,
         );
         self.asm().int(Alu::Xor.op(), RAX, RAX);
-        self.load_pins();
         self.draft.debt = 1;
         self.draft.unchecked = 1;
     }
@@ -64,12 +64,12 @@ impl Emitter<'_> {
 
     fn resume_after_call(&mut self, arguments: i32) {
         self.draft.acc = Acc::Bare(Class::Integer);
+        self.draft.pins.loaded = 0;
         self.draft.debt = 1;
         self.draft.unchecked = UNCHECKED_AT_RETURN;
         let site = self.site();
         self.draft.map.returns.push(site);
         self.asm().immediate(Alu::Sub, true, FRAME.into(), arguments);
-        self.load_pins();
         self.draft.wants_entry = true;
     }
 

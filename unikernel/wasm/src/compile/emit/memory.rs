@@ -1,7 +1,7 @@
 //! Loads, stores, and bulk operations. They check nothing: what is out of bounds or not written yet faults.
 
 use super::super::decode::Class;
-use super::super::layout::{self, FUEL, ORIGIN};
+use super::super::layout::{FUEL, ORIGIN};
 use super::super::x86::{
     Alu, Cc, LEA, MOV, MOVD, MOVD_STORE, MOVSX_8, MOVSX_16, MOVSX_32, MOVZX_8, MOVZX_16, OR_BYTE,
     RAX, RCX, RDX, Reg, Relative, Rm, STORE, STORE_8, STORE_16, STORE_IMMEDIATE, Shift,
@@ -106,7 +106,7 @@ impl Emitter<'_> {
         }
         if let Some(pointer) = pointer {
             self.asm().int(MOV, pointer, RCX);
-            self.asm().int(STORE.wide(), RCX, layout::global(0));
+            self.copy(Place::of_global(0), Place::Integer(RCX));
             self.produced(instr.a(), Class::Integer);
         }
     }

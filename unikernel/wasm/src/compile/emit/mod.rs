@@ -12,7 +12,7 @@ mod wrong;
 
 use alloc::vec::Vec;
 
-use super::analysis::{Label, Pins};
+use super::analysis::{Label, PinState, Pins};
 use super::decode::{Class, Kind, Source};
 use super::layout::FUEL;
 use super::x86::{Alu, Assembler, Cc, Field, INT3, RCX, RDX, Relative, Xmm};
@@ -48,8 +48,7 @@ pub(super) struct Draft {
     exits_end: u32,
     /// For each slot, the index of its pin.
     pin_of: [u8; WINDOW],
-    /// A bit for each pin whose slot is outdated.
-    dirty: u32,
+    pins: PinState,
     acc: Acc,
     /// See [`Site::debt`].
     debt: u8,
@@ -77,7 +76,7 @@ impl Draft {
             cold: Vec::new(),
             exits_end: 0,
             pin_of: [NOT_PINNED; WINDOW],
-            dirty: 0,
+            pins: PinState::default(),
             acc: Acc::Bare(Class::Integer),
             debt: 0,
             unchecked: 0,
@@ -157,6 +156,7 @@ impl Emitter<'_> {
         if !self.may_use(cost) {
             self.check_fuel(0);
         }
+        self.fetch_operands(instr);
         self.dispatch(kind, instr);
         if !matches!(kind, Kind::Call | Kind::Interpreted | Kind::Bulk) {
             self.draft.debt += cost;
@@ -213,8 +213,8 @@ impl Emitter<'_> {
 
     /// The moment before the current instruction, at the end of the code.
     fn site(&self) -> Site {
-        let Draft { debt, acc, ref code, .. } = *self.draft;
-        Site { offset: code.here(), pc: self.source.pc(self.at), debt, acc }
+        let Draft { debt, acc, pins, ref code, .. } = *self.draft;
+        Site { offset: code.here(), pc: self.source.pc(self.at), debt, acc, dirty: pins.dirty }
     }
 
     /// Lets the next machine instruction fault. The current instruction must have had no effect yet.

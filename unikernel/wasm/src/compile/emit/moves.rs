@@ -14,17 +14,15 @@ impl Emitter<'_> {
             op::COPY => self.produce_copy(d, |it| it.first(instr)),
             op::CONST => self.constant(d, instr.imm().into()),
             op::CONST_WIDE => self.constant(d, self.source.module.constants[instr.imm() as usize]),
-            op::GLOBAL_GET => self.produce_copy(d, |_| Place::Memory(layout::global(instr.imm()))),
-            op::GLOBAL_SET => {
-                self.copy(Place::Memory(layout::global(instr.imm())), self.first(instr))
-            }
+            op::GLOBAL_GET => self.produce_copy(d, |_| Place::of_global(instr.imm())),
+            op::GLOBAL_SET => self.copy(Place::of_global(instr.imm()), self.first(instr)),
             op::MEMORY_SIZE => {
                 self.produce_copy(d, |_| Place::Memory(context_word(context::PAGES)))
             }
             op::SELECT => self.select(instr),
             op::MOVE_STACK => {
                 self.integer(op::I32_ADD, instr.with_form(form::IMM));
-                self.copy(Place::Memory(layout::global(0)), self.accumulator());
+                self.copy(Place::of_global(0), self.accumulator());
             }
             _ => self.move_slots(opcode, instr),
         }
@@ -84,10 +82,10 @@ impl Emitter<'_> {
             self.clear_memory(to, count);
         }
         for index in 0..count {
-            match (opcode, self.far_home(to + index)) {
+            match (opcode, self.far(to + index, Self::home)) {
                 (op::CLEAR, Place::Memory(_)) => continue,
                 (op::CLEAR, home) => self.copy(home, Place::Memory(layout::slot(to + index))),
-                (_, home) => self.copy(home, self.far_home(from + index)),
+                (_, home) => self.copy(home, self.far(from + index, Self::place)),
             }
             if let Ok(slot) = u8::try_from(to + index) {
                 self.mark_dirty(slot);
@@ -95,8 +93,8 @@ impl Emitter<'_> {
         }
     }
 
-    fn far_home(&self, slot: u32) -> Place {
-        u8::try_from(slot).map_or(Place::Memory(layout::slot(slot)), |slot| self.home(slot))
+    fn far(&self, slot: u32, near: fn(&Self, u8) -> Place) -> Place {
+        u8::try_from(slot).map_or(Place::Memory(layout::slot(slot)), |slot| near(self, slot))
     }
 
     /// Clears slots in memory, whether or not they are pinned.

@@ -23,6 +23,15 @@ impl Place {
         }
     }
 
+    /// Global 0 is the stack pointer of most programs, so it has a register.
+    pub(super) fn of_global(index: u32) -> Place {
+        if index == 0 {
+            Place::Float(layout::FIRST_GLOBAL)
+        } else {
+            Place::Memory(layout::global(index))
+        }
+    }
+
     fn of_pin(pin: Pin) -> Place {
         Place::of_class(pin.class, pin.register)
     }
@@ -37,7 +46,12 @@ impl Emitter<'_> {
         self.draft.map.pins.all().get(usize::from(self.draft.pin_of[usize::from(slot)])).copied()
     }
 
-    /// Where a slot is kept.
+    /// The bit of a slot in a [`PinState`](super::PinState), or 0.
+    fn bit(&self, slot: u8) -> u32 {
+        1_u32.unbounded_shl(self.draft.pin_of[usize::from(slot)].into())
+    }
+
+    /// Where a slot is written.
     pub(super) fn home(&self, slot: u8) -> Place {
         self.pin(slot).map_or(Place::of_slot(slot), Place::of_pin)
     }
@@ -48,6 +62,7 @@ impl Emitter<'_> {
             Acc::Held(class, held) | Acc::Pending(class, held) if held == slot => {
                 Place::of_class(class, 0)
             }
+            _ if self.draft.pins.loaded & self.bit(slot) == 0 => Place::of_slot(slot),
             _ => self.home(slot),
         }
     }
@@ -151,9 +166,8 @@ impl Emitter<'_> {
 
     /// Notes that the home of a slot has been written.
     pub(super) fn mark_dirty(&mut self, slot: u8) {
-        if self.pin(slot).is_some() {
-            self.draft.dirty |= 1 << self.draft.pin_of[usize::from(slot)];
-        }
+        self.draft.pins.loaded |= self.bit(slot);
+        self.draft.pins.dirty |= self.bit(slot);
     }
 
     /// Brings a pending result home, unless it is for a slot that is about to be overwritten.
@@ -177,25 +191,33 @@ impl Emitter<'_> {
         };
     }
 
-    /// Stores the changed pins, except for those with these bits.
+    /// Stores the dirty pins, except for those with these bits.
     pub(super) fn store_pins_except(&mut self, kept: u32) {
-        let mut due = self.draft.dirty & !kept;
-        self.draft.dirty &= kept;
-        while due != 0 {
-            let pin = self.draft.map.pins.all()[due.trailing_zeros() as usize];
-            self.copy(Place::of_slot(pin.slot), Place::of_pin(pin));
-            due &= due - 1;
+        self.for_each_pin(self.draft.pins.dirty & !kept, |it, register, slot| {
+            it.copy(slot, register)
+        });
+        self.draft.pins.dirty &= kept;
+    }
+
+    /// Loads the pins with these bits, unless they are loaded.
+    pub(super) fn load_pins(&mut self, bits: u32) {
+        self.for_each_pin(bits & !self.draft.pins.loaded, Self::copy);
+        self.draft.pins.loaded |= bits;
+    }
+
+    /// Calls a function with the register and the slot of each pin with these bits.
+    fn for_each_pin(&mut self, mut bits: u32, function: fn(&mut Self, Place, Place)) {
+        while bits != 0 {
+            let pin = self.draft.map.pins.all()[bits.trailing_zeros() as usize];
+            function(self, Place::of_pin(pin), Place::of_slot(pin.slot));
+            bits &= bits - 1;
         }
     }
 
-    pub(super) fn load_pins(&mut self) {
-        let pins = self.draft.map.pins;
-        pins.all().iter().for_each(|pin| self.copy(Place::of_pin(*pin), Place::of_slot(pin.slot)));
-    }
-
-    /// Puts all values where code expects them at a label or an entry.
-    pub(super) fn prepare_for_label(&mut self) {
-        self.gather(Class::Integer);
-        self.store_pins_except(self.draft.map.pins.lazy);
+    /// Loads the pins that an instruction reads, so that later ones find them in their registers.
+    pub(super) fn fetch_operands(&mut self, instr: Instr) {
+        let reads = self.source.uses(instr).reads.into_iter().flatten();
+        let in_memory = reads.filter(|(slot, _)| matches!(self.place(*slot), Place::Memory(_)));
+        self.load_pins(in_memory.fold(0, |bits, (slot, _)| bits | self.bit(slot)));
     }
 }
