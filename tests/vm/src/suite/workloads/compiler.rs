@@ -58,7 +58,7 @@ fn start_compiled_server(cluster: &Cluster) -> Result<(Stream, u16)> {
     cluster.run_guest("churn", "web", "--replicas 0")?;
     let resources = json!({ "cpu_millis": 200, "memory_bytes": 6 << 20 });
     let mut web = json!({ "image": "web", "arguments": ["4096", "20"], "resources": resources });
-    web["cpu_limit_millis"] = 0.into();
+    web["resources"]["cpu_limit_millis"] = 0.into();
     cluster.put_container("web", &web)?;
     let (home, mut stream) = (nodes_of(cluster, 1, "web")?[0], Stream::open(cluster, 1, "web")?);
     wait_until_compiled(cluster, home, "web", || stream.ask_around(|| Ok(())))?;
