@@ -97,6 +97,11 @@ pub trait Sandbox: Send {
     /// The heap memory of its page tables, in bytes.
     fn heap_bytes(&self) -> usize;
 
+    /// Whether this processor still has its translations. Otherwise the next run takes longer.
+    fn is_current(&self) -> bool {
+        true
+    }
+
     /// Runs the code at the offset `entry`, with nothing of the caller in the registers. After a fault, the
     /// code continues at `on_fault`, with its registers unchanged. Code that takes long must keep
     /// counting R14 down towards 0, or it is killed much sooner.

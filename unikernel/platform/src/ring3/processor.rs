@@ -65,10 +65,15 @@ fn of(number: usize) -> Option<&'static Prepared> {
     unsafe { ALL.get(number)?.load(Relaxed).as_ref() }
 }
 
+#[inline]
+pub(super) fn if_prepared() -> Option<&'static Prepared> {
+    of(current::number())
+}
+
 /// The state of this processor, which is prepared if it is not yet.
 #[inline]
 pub(super) fn prepared() -> Result<&'static Prepared, OutOfMemory> {
-    of(current::number()).map_or_else(|| flag::without_interrupts(prepare), Ok)
+    if_prepared().map_or_else(|| flag::without_interrupts(prepare), Ok)
 }
 
 /// The state of this processor if it is prepared, for handlers of interrupts. It repairs the segments first.

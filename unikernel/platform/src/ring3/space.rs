@@ -123,6 +123,10 @@ impl Sandbox for Space {
         self.tables.len() * PAGE_BYTES
     }
 
+    fn is_current(&self) -> bool {
+        processor::if_prepared().is_some_and(|own| own.latest.get() == self.stamp)
+    }
+
     unsafe fn run(&mut self, entry: u64, on_fault: u64) -> Result<Outcome, OutOfMemory> {
         assert!(entry.max(on_fault) < SANDBOX_BYTES);
         let own = processor::prepared()?;

@@ -32,13 +32,29 @@ pub(super) struct Costs {
     per_instruction: u64,
     /// Entering compiled code, and leaving it.
     pub(super) switch: u32,
+    /// What that costs more if the processor has run another sandbox in between.
+    pub(super) change: u32,
+    /// An instance uses no code before it has used this much, so that a quiet one needs no sandbox.
+    pub(super) first_wait: u32,
 }
 
-const REAL: Costs = Costs { warm_up: 1_000_000, per_instruction: 150, switch: 150 };
+const REAL: Costs = Costs {
+    warm_up: 1_000_000,
+    per_instruction: 150,
+    switch: 150,
+    change: 1_000,
+    first_wait: 250_000,
+};
 /// QEMU has to translate the compiler, and then all that it produces.
-const EMULATED: Costs = Costs { warm_up: 2_000_000, per_instruction: 400, switch: 300 };
+const EMULATED: Costs = Costs {
+    warm_up: 2_000_000,
+    per_instruction: 400,
+    switch: 300,
+    change: 4_000,
+    first_wait: 500_000,
+};
 /// For a module that is compiled as a whole.
-const NONE: Costs = Costs { warm_up: 0, per_instruction: 0, switch: 0 };
+const NONE: Costs = Costs { warm_up: 0, per_instruction: 0, switch: 0, change: 0, first_wait: 0 };
 
 /// What only the processor that compiles uses.
 #[derive(Default)]

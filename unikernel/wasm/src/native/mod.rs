@@ -19,6 +19,7 @@ pub use cache::CodeCache;
 use crate::compile::{FUEL_MARGIN, Site};
 use crate::instance::Instance;
 use crate::trap::Trap;
+use cache::Costs;
 use library::{Compiled, Library};
 use space::Space;
 use switch::{Failure, Run, Switch};
@@ -31,11 +32,10 @@ const BURST_MAX: u32 = 2_039;
 const COLD_BURST: u32 = 65_521;
 /// The most fuel of one run. A sandbox ends code that takes far longer than this can.
 const RUN_FUEL_MAX: u64 = 100_000;
-/// A run that is shorter than a switch is a loss. Gains make up for so many of those.
-const CREDIT_SWITCHES: i64 = 64;
-/// Without credit, the program is interpreted for as long as so many switches take, and gets a little back.
-const PAUSE_SWITCHES: u32 = 128;
-const RENEWED_SWITCHES: i64 = 4;
+/// A run that is shorter than its switch is a loss. Earlier gains make up for up to so many [trials](trial).
+const CREDIT_TRIALS: i64 = 8;
+/// Without credit, the program is interpreted for as long as so many trials, and then gets one more.
+const PAUSE_TRIALS: u32 = 16;
 /// How much fuel is interpreted before an instance asks again for the memory of a sandbox.
 const NO_ROOM_PAUSE: u32 = 10_000_000;
 
@@ -62,7 +62,7 @@ impl Native {
     pub(crate) fn note_interpreted(&mut self, fuel: u64) {
         let fuel = fuel.min(self.wait.into()) as u32;
         self.wait -= fuel;
-        self.unsampled = (self.unsampled + fuel).min(COLD_BURST);
+        self.unsampled = self.unsampled.saturating_add(fuel);
     }
 
     /// Samples or enters the current function. Sets the wait, and returns the fuel used.
@@ -120,6 +120,7 @@ impl Native {
             self.space = Space::new(cache, library).ok();
             instance.memories[0].track_mappings(self.space.as_deref().map(|[it]| it.identity()));
         }
+        let is_change = self.space.as_deref().is_some_and(|[space]| !space.is_current());
         let outcome = self.space.as_deref_mut().map_or(Err(Failure::NoRoom), |[space]| {
             Switch { instance, space, module: &cache.module, library }.run(function, entry, fuel)
         });
@@ -128,7 +129,7 @@ impl Native {
             Err(Failure::NoRoom) => Run { fuel: 0, is_intact: false },
             Err(Failure::Trap(trap)) => return Err(trap),
         };
-        self.account_for(run.fuel);
+        self.account_for(run.fuel, is_change);
         if !run.is_intact {
             self.space = None;
             self.wait = NO_ROOM_PAUSE;
@@ -138,18 +139,27 @@ impl Native {
     }
 
     /// Pauses the use of compiled code if it leaves too often.
-    fn account_for(&mut self, fuel: u64) {
-        let switch = self.cache.costs.switch;
-        // A function at which the code leaves has cost that as well.
+    fn account_for(&mut self, fuel: u64, is_change: bool) {
+        let costs = self.cache.costs;
+        let cost = costs.switch + if is_change { costs.change } else { 0 };
         self.burst = BURST_MIN;
-        self.unsampled = switch;
-        self.credit = (self.credit + fuel as i64 - i64::from(switch))
-            .min(CREDIT_SWITCHES * i64::from(switch));
+        // A function at which the code leaves has cost the switch as well.
+        self.unsampled = costs.switch;
+        self.credit = (self.credit + fuel as i64 - i64::from(cost)).min(full_credit(costs));
         if self.credit < 0 {
-            self.wait = PAUSE_SWITCHES * switch;
-            self.credit = RENEWED_SWITCHES * i64::from(switch);
+            self.wait = PAUSE_TRIALS * trial(costs);
+            self.credit = trial(costs).into();
         }
     }
+}
+
+/// The fuel that may be lost to find out whether compiled code is worthwhile.
+fn trial(costs: Costs) -> u32 {
+    costs.change + 4 * costs.switch
+}
+
+fn full_credit(costs: Costs) -> i64 {
+    CREDIT_TRIALS * i64::from(trial(costs))
 }
 
 impl Instance {
@@ -165,11 +175,11 @@ impl Instance {
         }
         self.native = cache.filter(|_| self.members.len() == 1).map(|cache| {
             assert!(cache.is_for(self.module()), "the code is that of another module");
-            let credit = CREDIT_SWITCHES * i64::from(cache.costs.switch);
+            let credit = full_credit(cache.costs);
             Native {
                 cache: cache.clone(),
                 space: None,
-                wait: 0,
+                wait: cache.costs.first_wait,
                 unsampled: 0,
                 burst: BURST_MIN,
                 credit,

@@ -79,6 +79,11 @@ impl Space {
         (&mut self.context[0].0, &mut self.calls)
     }
 
+    /// See [`Sandbox::is_current`].
+    pub(super) fn is_current(&self) -> bool {
+        self.sandbox.is_current()
+    }
+
     /// Whether the code at an offset is mapped.
     pub(super) fn has_code(&self, offset: u64) -> bool {
         offset < u64::from(CODE) + (self.code_pages * PAGE_BYTES) as u64
