@@ -21,6 +21,7 @@ pub(super) fn run(bytes: &[u8]) {
                 access: node::Access::default(),
                 resolvers: Vec::new(),
                 network: None,
+                compile: node::Compile::Auto,
                 ..settings
             };
             assert_eq!(Settings::parse(&write(&settings)), Ok(settings));

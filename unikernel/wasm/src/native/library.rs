@@ -163,9 +163,11 @@ impl Library {
             page.get_or_try_init(new_page)?;
         }
         let words = pages.iter().filter_map(OnceBox::get).flat_map(|page| &page[0].0);
-        for (word, bytes) in words.skip(offset % PAGE_BYTES / size_of::<u64>()).zip(code.chunks(8))
-        {
-            word.store(bytes.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), Relaxed);
+        let (whole, rest) = code.as_chunks();
+        let last = core::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
+        let values = whole.iter().copied().chain([last]).map(u64::from_le_bytes);
+        for (word, value) in words.skip(offset % PAGE_BYTES / size_of::<u64>()).zip(values) {
+            word.store(value, Relaxed);
         }
         self.end.store(end, Relaxed);
         self.page_count.store(end.div_ceil(PAGE_BYTES), Release);

@@ -154,8 +154,10 @@ pub fn gives_way(world: &mut World) -> Result<()> {
 /// neighbour go on.
 pub fn wrong_code(world: &mut World) -> Result<()> {
     require_guests()?;
-    for processors in ["1", "2"] {
-        let cluster = &world.boot(&["--nodes", "1", "--cpus", processors, "--adversary"])?;
+    // With leases, the watchdog shares the timer that ends loops.
+    let leases = ["--reads=lease", "--append=coterie.clock=continuous"];
+    for [first, second] in [["--cpus", "1"], ["--cpus", "2"], leases] {
+        let cluster = &world.boot(&["--nodes", "1", "--adversary", first, second])?;
         let (mut stream, _) = start_compiled_server(cluster)?;
         for (name, code) in WRONG_CODE {
             let program = format!(
