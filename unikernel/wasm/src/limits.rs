@@ -14,7 +14,7 @@ pub struct Limits {
     pub module_bytes: usize,
     /// Heap memory of the translated module, including what is needed only during translation.
     pub translated_bytes: usize,
-    /// Size of the memory: beyond it, `memory.grow` returns -1. The table of chunks takes up to 1/256 of it.
+    /// Size of the memory: beyond it, `memory.grow` returns -1. The table of chunks takes about 1/400 of it.
     pub memory_bytes: u64,
     /// Total size of the chunks that have been written: beyond it, a write traps.
     pub touched_bytes: u64,

@@ -267,7 +267,7 @@ impl Memory {
             return Err(Trap::MemoryLimit);
         }
         if index >= self.chunks.len() {
-            let length = (index + 1 + index / 2).min(self.chunks_max());
+            let length = (index + 1 + index / 8).min(self.chunks_max());
             heap::extend_to(&mut self.checksums, length.div_ceil(GROUP_CHUNKS))?;
             heap::extend_to(&mut self.marks, length)?;
             heap::extend_to(&mut self.chunks, length)?;

@@ -287,6 +287,12 @@ impl Module {
         (following as u32).checked_sub(1).filter(|_| self.instruction(pc).is_some())
     }
 
+    /// The index of the table that starts with the most elements. A component has small ones for its imports,
+    /// which may come before that of its program.
+    pub(crate) fn main_table(&self) -> usize {
+        (0..self.tables.len()).rev().max_by_key(|index| self.tables[*index].bounds.min).unwrap_or(0)
+    }
+
     /// The address after the code of a function.
     pub(crate) fn end_of(&self, function: u32) -> u32 {
         let (bank, _) = split(self.functions[function as usize].entry);

@@ -45,12 +45,14 @@ pub(super) struct Source<'a> {
     pub(super) index: u32,
     pub(super) function: Function,
     pub(super) code: &'a [Instr],
+    /// Calls through other tables are left to the interpreter.
+    main_table: usize,
 }
 
 impl<'a> Source<'a> {
     pub(super) fn new(module: &'a Module, processor: Processor, index: u32) -> Source<'a> {
         let function = module.functions[index as usize];
-        Source { module, processor, index, function, code: module.code_of(index) }
+        Source { module, processor, index, function, code: module.code_of(index), main_table: module.main_table() }
     }
 
     /// The instruction as it was before it was paired.
@@ -111,7 +113,7 @@ impl<'a> Source<'a> {
             op::BR_TABLE if instr.imm() < TABLE_ENTRIES_MAX => Kind::Table,
             op::RETURN | op::RETURN_VALUE => Kind::Return,
             op::CALL => Kind::Call,
-            op::CALL_INDIRECT if instr.d() == 0 => Kind::Call,
+            op::CALL_INDIRECT if usize::from(instr.d()) == self.main_table => Kind::Call,
             op::MOVE if instr.z() > MOVE_SLOTS_MAX => Kind::Interpreted,
             op::COPY..=op::MEMORY_SIZE | op::MOVE_STACK => Kind::Move,
             op::MEMORY_COPY | op::MEMORY_FILL => Kind::Bulk,

@@ -38,8 +38,9 @@ pub(super) struct Space {
     cache: Arc<CodeCache>,
     /// How many pages of code are mapped.
     code_pages: usize,
-    /// What is mapped of the stack, the globals and the first table.
+    /// What is mapped of the stack, the globals and the main table.
     arrays: [Pages; 3],
+    main_table: usize,
     share: Share,
 }
 
@@ -63,6 +64,7 @@ impl Space {
             cache: cache.clone(),
             code_pages: 0,
             arrays: [Pages::default(); 3],
+            main_table: cache.module.main_table(),
             share,
         })?;
         let [Space { sandbox, context, .. }] = &mut *space;
@@ -118,7 +120,7 @@ impl Space {
     fn follow_arrays(&mut self, instance: &mut Instance) -> Result<(), OutOfMemory> {
         let Instance { stack, globals, tables, .. } = instance;
         let mut no_table = Array::default();
-        let table = tables.first_mut().map_or(&mut no_table, |table| &mut table.elements);
+        let table = tables.get_mut(self.main_table).map_or(&mut no_table, |table| &mut table.elements);
         if size_of_val(&stack[..]) > STACK_MAX_BYTES || table.len() > TABLE_ELEMENTS_MAX as usize {
             return Err(OutOfMemory);
         }

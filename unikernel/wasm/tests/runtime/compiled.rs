@@ -193,6 +193,24 @@ fn bulk_operations_of_any_length_and_overlap_are_the_same() {
 }
 
 #[test]
+fn calls_through_the_largest_table_stay_compiled_wherever_that_is() {
+    let program = |table| {
+        module(&format!(
+            r#"(module (table funcref (elem $skip)) (table funcref (elem $next $next))
+            (func $skip (param i32) (result i32) (i32.add (local.get 0) (i32.const 2)))
+            (func $next (param i32) (result i32) (i32.add (local.get 0) (i32.const 1)))
+            (func (export "f") (param i32)
+                (loop
+                    (local.set 0 (call_indirect {table} (param i32) (result i32)
+                        (local.get 0) (i32.const 0)))
+                    (br_if 0 (i32.lt_u (local.get 0) (i32.const 100000))))))"#
+        ))
+    };
+    let [small, large] = [0, 1].map(|table| compare_with_compiled(&program(table), Limits::default(), &[0], 0));
+    assert!(large.1 > 0.9 && large.1 > small.1, "{large:?}, {small:?}");
+}
+
+#[test]
 fn tables_and_memories_grow_under_compiled_code() {
     let module = module(
         r#"(module (memory 1) (table 1 funcref) (elem declare func $next)
