@@ -1,7 +1,8 @@
 //! Gives programs their compiled code, and takes it away when its memory is needed.
 //!
-//! The code has what [small programs](super::programs) leave of their budget. Only the processes of an image
-//! hold its cache, so that goes when the last of them lets go.
+//! The code has what [small programs](super::programs) leave of their budget, and some of the memory that
+//! replicas have not written yet. Only the processes of an image hold its cache, so that goes when the last
+//! of them lets go.
 
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
@@ -22,6 +23,8 @@ pub(super) struct Compiler {
     /// Or else why the node does not compile.
     sandboxes: Result<&'static dyn Sandboxes, &'static str>,
     pub(super) budget: Arc<CodeBudget>,
+    /// Beyond this, code is dropped. The budget is lower, so that a replica can grow a while before that.
+    bytes_max: usize,
     caches: Vec<Weak<CodeCache>>,
     /// The budget's refusals at the last sweep, and the earliest time for the next.
     refusals: u64,
@@ -38,6 +41,7 @@ impl Compiler {
         Compiler {
             sandboxes,
             budget: Arc::default(),
+            bytes_max: 0,
             caches: Vec::new(),
             refusals: 0,
             sweep_at: Instant::ORIGIN,
@@ -50,7 +54,7 @@ impl Compiler {
     }
 
     fn is_over_budget(&self) -> bool {
-        self.budget.used_bytes() > self.budget.limit_bytes()
+        self.budget.used_bytes() > self.bytes_max
     }
 
     /// Gives a program the code of its image before a turn, if it may have that.
@@ -74,10 +78,12 @@ impl Compiler {
         run.used_code_at = now;
     }
 
-    /// Makes the code fit into so much memory, and makes room for programs that have found none. A process
+    /// Makes the code fit into so much memory and what replicas spare, and makes room for programs that have found none. A process
     /// that is lent keeps its code until a later call.
     pub(super) fn keep_within(&mut self, bytes: usize, runs: &mut RunningReplicas, now: Instant) {
-        self.budget.set_limit(bytes);
+        let of_replicas = runs.spare_bytes() as usize;
+        self.bytes_max = bytes + of_replicas;
+        self.budget.set_limit(bytes + of_replicas / 2);
         let refusals = self.budget.refusals();
         let is_contended = refusals != self.refusals && now >= self.sweep_at;
         if is_contended || self.is_over_budget() {

@@ -402,7 +402,7 @@ impl Service for Containers {
                 self.take_from_blobs(output, now);
             } else if core::mem::take(&mut self.is_state_changed) {
                 self.follow_state(now);
-            } else if !self.settle_next(now) && !self.borrow() {
+            } else if !self.settle_next(now) && !self.borrow(now) {
                 let relay =
                     self.tunnels.has_work().then_some(Effect::Network(NetworkEffect::Relay));
                 return relay.or_else(|| self.ask_for_slice());

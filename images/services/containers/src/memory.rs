@@ -3,6 +3,7 @@
 //! Replicas and large programs get memory of the data, which the log has set aside for them. Small programs,
 //! logs and uploads get that of values that only replies need, which concerns no other node.
 
+use base::Instant;
 use service::{Loan, MemorySizes};
 
 use super::Containers;
@@ -93,7 +94,7 @@ impl Containers {
     }
 
     /// Asks for other memory if the service's needs have changed. Returns whether they have.
-    pub(super) fn borrow(&mut self) -> bool {
+    pub(super) fn borrow(&mut self, now: Instant) -> bool {
         let needs = self.needs();
         let Memory { asked, lent, .. } = &mut self.memory;
         if needs == core::mem::replace(asked, needs) {
@@ -101,6 +102,7 @@ impl Containers {
         }
         lent.data_bytes = lent.data_bytes.min(needs.data_bytes);
         lent.reply_bytes = lent.reply_bytes.min(needs.reply_bytes);
+        self.compiler.keep_within(self.programs.spare_bytes(), &mut self.runs, now);
         self.outbox.ask_for_loan(needs);
         true
     }

@@ -70,6 +70,8 @@ pub(super) struct RunningReplica {
     pub(super) cpu_time: Duration,
     /// When the program has last run compiled code, or has got a cache for some.
     pub(super) used_code_at: Instant,
+    /// The part of its memory that it has not written and leaves to compiled code. A turn ends there.
+    pub(super) spare_bytes: u64,
     /// Whether the program's last turn was long enough for a worker.
     pub(super) has_long_turns: bool,
     /// The program's place among the [`Turns`].
@@ -103,6 +105,7 @@ impl RunningReplica {
             store_calls: Vec::new(),
             cpu_time: Duration::ZERO,
             used_code_at: now,
+            spare_bytes: 0,
             has_long_turns: false,
             virtual_time: Instant::ORIGIN,
             is_queued: false,
@@ -207,6 +210,8 @@ pub(super) struct RunningReplicas {
     discarded: Vec<(RunId, RunningReplica)>,
     /// Invariant: the memory that all runs may use, including the discarded ones.
     reserved_bytes: u64,
+    /// Invariant: the sum of [`RunningReplica::spare_bytes`], without the discarded runs.
+    spare_bytes: u64,
     last_id: RunId,
     /// The runs that can execute. It may still contain some that were removed.
     turns: Turns,
@@ -280,9 +285,10 @@ impl RunningReplicas {
     }
 
     pub(super) fn remove(&mut self, id: RunId) -> Option<RunningReplica> {
-        let run = self.runs.remove(&id)?;
+        let mut run = self.runs.remove(&id)?;
         self.by_epoch.remove(&run.assignment.epoch);
         self.reserved_bytes -= run.assignment.memory_max_bytes();
+        self.spare_bytes -= core::mem::take(&mut run.spare_bytes);
         if let Some(due) = run.due {
             self.timers.remove(&(due, id));
         }
@@ -325,6 +331,10 @@ impl RunningReplicas {
 
     pub(super) fn reserved_bytes(&self) -> u64 {
         self.reserved_bytes
+    }
+
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.spare_bytes
     }
 
     pub(super) fn of_epoch(&self, epoch: Epoch) -> Option<RunId> {
@@ -411,6 +421,12 @@ impl RunningReplicas {
     /// Queues a run that can execute, and sets its timer.
     pub(super) fn schedule(&mut self, id: RunId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
+        if !run.process.is_lent() && (run.process.has_code() || run.spare_bytes > 0) {
+            self.spare_bytes -= run.spare_bytes;
+            run.spare_bytes =
+                run.assignment.memory_max_bytes().saturating_sub(run.memory_bytes()) / 2;
+            self.spare_bytes += run.spare_bytes;
+        }
         let may_run = run.may_execute() && !run.process.is_lent();
         let is_runnable = may_run && run.process.status() == Status::Runnable;
         if is_runnable && run.rests_until.is_none() && !run.is_queued {

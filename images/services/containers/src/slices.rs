@@ -66,7 +66,7 @@ impl Containers {
         let step_fuel = STEP_FUEL;
         #[cfg(feature = "slicing")]
         let step_fuel = self.slicer.fuel(step_fuel, epoch, self.scheduler.has_lease(now));
-        let usage_max_bytes = run.usage_max_bytes();
+        let usage_max_bytes = run.usage_max_bytes().saturating_sub(run.spare_bytes);
         let mut bounds =
             Bounds { step_fuel, steps_max: u64::MAX, logged: run.logged, usage_max_bytes };
         let is_copied = run.is_leaving || self.snapshots.is_of(id);

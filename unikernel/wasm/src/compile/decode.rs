@@ -52,7 +52,14 @@ pub(super) struct Source<'a> {
 impl<'a> Source<'a> {
     pub(super) fn new(module: &'a Module, processor: Processor, index: u32) -> Source<'a> {
         let function = module.functions[index as usize];
-        Source { module, processor, index, function, code: module.code_of(index), main_table: module.main_table() }
+        Source {
+            module,
+            processor,
+            index,
+            function,
+            code: module.code_of(index),
+            main_table: module.main_table(),
+        }
     }
 
     /// The instruction as it was before it was paired.

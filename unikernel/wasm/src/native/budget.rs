@@ -22,11 +22,6 @@ impl CodeBudget {
         self.limit.store(bytes, Relaxed);
     }
 
-    /// The limit in bytes.
-    pub fn limit_bytes(&self) -> usize {
-        self.limit.load(Relaxed)
-    }
-
     /// The memory in use, in bytes.
     pub fn used_bytes(&self) -> usize {
         self.used.load(Relaxed)

@@ -120,7 +120,8 @@ impl Space {
     fn follow_arrays(&mut self, instance: &mut Instance) -> Result<(), OutOfMemory> {
         let Instance { stack, globals, tables, .. } = instance;
         let mut no_table = Array::default();
-        let table = tables.get_mut(self.main_table).map_or(&mut no_table, |table| &mut table.elements);
+        let table =
+            tables.get_mut(self.main_table).map_or(&mut no_table, |table| &mut table.elements);
         if size_of_val(&stack[..]) > STACK_MAX_BYTES || table.len() > TABLE_ELEMENTS_MAX as usize {
             return Err(OutOfMemory);
         }

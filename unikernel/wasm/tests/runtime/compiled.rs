@@ -206,7 +206,8 @@ fn calls_through_the_largest_table_stay_compiled_wherever_that_is() {
                     (br_if 0 (i32.lt_u (local.get 0) (i32.const 100000))))))"#
         ))
     };
-    let [small, large] = [0, 1].map(|table| compare_with_compiled(&program(table), Limits::default(), &[0], 0));
+    let [small, large] =
+        [0, 1].map(|table| compare_with_compiled(&program(table), Limits::default(), &[0], 0));
     assert!(large.1 > 0.9 && large.1 > small.1, "{large:?}, {small:?}");
 }
 

@@ -13,6 +13,10 @@ use crate::suite::{World, require_guests};
 /// What the log of a replica says when its sandbox has ended it.
 const ENDED: &str = "trapped: internal error of the runtime";
 
+/// What the server fills, and its memory, in KiB. The second has too little to spare for its own code.
+const LARGE: [u64; 2] = [4_096, 6_144];
+const TIGHT: [u64; 2] = [64, 192];
+
 /// What a wrong compiler might emit. Any that did not end its program would let that run for ever.
 const WRONG_CODE: [(&str, &str); 14] = [
     ("reads-the-node", "488b042500002000"),    // mov rax, [2 MiB]
@@ -54,10 +58,14 @@ fn wait_until_compiled(
 }
 
 /// Starts `churn` as `web`, and returns a connection to it and its node once it is compiled.
-fn start_compiled_server(cluster: &Cluster) -> Result<(Stream, u16)> {
+fn start_compiled_server(
+    cluster: &Cluster,
+    [filled_kib, memory_kib]: [u64; 2],
+) -> Result<(Stream, u16)> {
     cluster.run_guest("churn", "web", "--replicas 0")?;
-    let resources = json!({ "cpu_millis": 200, "memory_bytes": 6 << 20 });
-    let mut web = json!({ "image": "web", "arguments": ["4096", "20"], "resources": resources });
+    let arguments = [filled_kib.to_string(), "20".into()];
+    let resources = json!({ "cpu_millis": 200, "memory_bytes": memory_kib << 10 });
+    let mut web = json!({ "image": "web", "arguments": arguments, "resources": resources });
     web["resources"]["cpu_limit_millis"] = 0.into();
     cluster.put_container("web", &web)?;
     let (home, mut stream) = (nodes_of(cluster, 1, "web")?[0], Stream::open(cluster, 1, "web")?);
@@ -80,7 +88,7 @@ fn run_text(cluster: &Cluster, name: &str, functions: &str, option: &str) -> Res
 pub fn moves_and_traps(world: &mut World) -> Result<()> {
     require_guests()?;
     let cluster = &world.boot(&[])?;
-    let (mut stream, home) = start_compiled_server(cluster)?;
+    let (mut stream, home) = start_compiled_server(cluster, LARGE)?;
     ensure!(cluster.metric(home, "coterie_compiled_code_bytes")? > 0, "the code takes no memory");
     let away = home % 3 + 1;
     cluster.run(&["settings", "set", "--node", &away.to_string(), "compile=off"])?;
@@ -125,11 +133,11 @@ fn stays_interpreted_if_told(cluster: &Cluster) -> Result<()> {
 
 /// New programs get the memory that compiled code has had, and the server that loses it goes on.
 pub fn gives_way(world: &mut World) -> Result<()> {
-    /// Four of these leave a node of 64 MiB less than a load may need.
-    const DATA_BYTES: usize = 900_000;
+    /// Four of these leave a node of 64 MiB no more than a load may need.
+    const DATA_BYTES: usize = 950_000;
     require_guests()?;
     let cluster = &world.boot(&["--nodes", "1"])?;
-    let (mut stream, _) = start_compiled_server(cluster)?;
+    let (mut stream, _) = start_compiled_server(cluster, TIGHT)?;
     let names = ["a", "b", "c", "d"];
     for name in names {
         let data = name.repeat(DATA_BYTES);
@@ -158,7 +166,7 @@ pub fn wrong_code(world: &mut World) -> Result<()> {
     let leases = ["--reads=lease", "--append=coterie.clock=continuous"];
     for [first, second] in [["--cpus", "1"], ["--cpus", "2"], leases] {
         let cluster = &world.boot(&["--nodes", "1", "--adversary", first, second])?;
-        let (mut stream, _) = start_compiled_server(cluster)?;
+        let (mut stream, _) = start_compiled_server(cluster, LARGE)?;
         for (name, code) in WRONG_CODE {
             let program = format!(
                 r#"(func (@name "machine-code:{code}")) (func (export "_start") (loop (call 0) (br 0)))"#

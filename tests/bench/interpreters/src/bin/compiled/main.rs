@@ -25,7 +25,7 @@ static ALLOCATOR: hostbox::Allocator = hostbox::Allocator;
 
 /// The fuel of a step of compiled code in a node.
 const SLICE: u64 = 40_000;
-/// What a node of 256 MiB has for code.
+/// Less than a node of 256 MiB has for code.
 const BUDGET_BYTES: usize = 6 << 20;
 /// A server gets requests for about so much fuel before it is measured, and in each round.
 const WARM_UP_FUEL: u64 = 3_000_000_000;
