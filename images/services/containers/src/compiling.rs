@@ -78,8 +78,8 @@ impl Compiler {
         run.used_code_at = now;
     }
 
-    /// Makes the code fit into so much memory and what replicas spare, and makes room for programs that have found none. A process
-    /// that is lent keeps its code until a later call.
+    /// Makes the code fit into so much memory and what replicas spare, and makes room for programs that have
+    /// found none. A process that is lent keeps its code until a later call.
     pub(super) fn keep_within(&mut self, bytes: usize, runs: &mut RunningReplicas, now: Instant) {
         let of_replicas = runs.spare_bytes() as usize;
         self.bytes_max = bytes + of_replicas;

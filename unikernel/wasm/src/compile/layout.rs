@@ -12,7 +12,7 @@ pub(crate) const CODE: u32 = 0;
 pub(crate) const CODE_MAX_BYTES: usize = 64 << 20;
 /// For each reference to a function, a [`directory_entry`], or 0 if that is not compiled.
 pub(crate) const DIRECTORY: u32 = 128 * MIB;
-/// The elements of the [main table](crate::Module::main_table). The index [`TABLE_ELEMENTS_MAX`] is never mapped.
+/// The elements of the module's main table. The index [`TABLE_ELEMENTS_MAX`] is never mapped.
 pub(crate) const TABLE: u32 = 130 * MIB;
 pub(crate) const TABLE_ELEMENTS_MAX: u32 = 16 * MIB;
 /// The page with the [`context`]. The one below it is never mapped, so a call that is too deep is a fault.
