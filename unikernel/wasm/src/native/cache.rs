@@ -30,6 +30,8 @@ pub(super) struct Costs {
     warm_up: u64,
     /// A function is compiled when it has used this much for each of its instructions.
     per_instruction: u64,
+    /// Nothing is compiled before hot functions have used this much more, which pays for the first one.
+    start: u64,
     /// Entering compiled code, and leaving it.
     pub(super) switch: u32,
     /// What that costs more if the processor has run another sandbox in between.
@@ -41,20 +43,23 @@ pub(super) struct Costs {
 const REAL: Costs = Costs {
     warm_up: 1_000_000,
     per_instruction: 150,
+    start: 0,
     switch: 150,
     change: 1_000,
     first_wait: 250_000,
 };
 /// QEMU has to translate the compiler, and then all that it produces.
 const EMULATED: Costs = Costs {
-    warm_up: 2_000_000,
-    per_instruction: 400,
+    warm_up: 1_000_000,
+    per_instruction: 200,
+    start: 1_500_000,
     switch: 300,
     change: 4_000,
     first_wait: 500_000,
 };
 /// For a module that is compiled as a whole.
-const NONE: Costs = Costs { warm_up: 0, per_instruction: 0, switch: 0, change: 0, first_wait: 0 };
+const NONE: Costs =
+    Costs { warm_up: 0, per_instruction: 0, start: 0, switch: 0, change: 0, first_wait: 0 };
 
 /// What only the processor that compiles uses.
 #[derive(Default)]
@@ -74,6 +79,8 @@ pub struct CodeCache {
     processor: Processor,
     /// The fuel that was used without a library.
     warmth: AtomicU64,
+    /// The fuel that functions have used although they were hot.
+    overdue: AtomicU64,
     library: OnceBox<[Library; 1]>,
     /// Nobody waits for it, because the host may have suspended its holder.
     workshop: Mutex<Workshop>,
@@ -94,6 +101,7 @@ impl CodeCache {
             costs: if processor.is_emulated { EMULATED } else { REAL },
             processor,
             warmth: AtomicU64::new(0),
+            overdue: AtomicU64::new(0),
             library: OnceBox::new(),
             workshop: Mutex::default(),
         }
@@ -163,6 +171,9 @@ impl CodeCache {
         let sum = heat.load(Relaxed).saturating_add(fuel);
         heat.store(sum, Relaxed);
         if self.threshold(function).is_none_or(|threshold| u64::from(sum) < threshold) {
+            return;
+        }
+        if self.overdue.fetch_add(fuel.into(), Relaxed) < self.costs.start {
             return;
         }
         let Some(mut workshop) = self.workshop.try_lock() else { return };
