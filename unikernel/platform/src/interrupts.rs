@@ -7,6 +7,7 @@
 
 use alloc::boxed::Box;
 use core::fmt::Write;
+use core::hint::black_box;
 use core::sync::atomic::{AtomicU64, Ordering};
 
 use spin::Once;
@@ -254,21 +255,41 @@ unsafe extern "C" fn with_r14<const IS_WATCHED: bool>() {
     core::arch::naked_asm!("push r14", "jmp {}", sym tick::<IS_WATCHED>)
 }
 
+/// Runs the work of a handler that has an error code. LLVM leaves the stack of such a handler misaligned for
+/// the functions that it calls (llvm-project, pull request 224029).
+#[inline(never)]
+fn on_aligned_stack(work: impl FnOnce()) {
+    /// It needs more than the stack usually guarantees, so the function aligns the stack itself.
+    #[repr(align(32))]
+    struct Aligned {
+        _byte: u8,
+    }
+    let aligned = Aligned { _byte: 0 };
+    work();
+    black_box(&aligned);
+}
+
 extern "x86-interrupt" fn tick<const IS_WATCHED: bool>(frame: InterruptStackFrame, r14: u64) {
-    switch::begin_handler(&frame);
+    on_aligned_stack(|| handle_tick::<IS_WATCHED>(&frame, r14));
+}
+
+fn handle_tick<const IS_WATCHED: bool>(frame: &InterruptStackFrame, r14: u64) {
+    switch::begin_handler(frame);
     own_counts().ticks.fetch_add(1, Ordering::Relaxed);
     apic::note_timer_fired();
     if IS_WATCHED {
         watchdog::handle_timer(frame.instruction_pointer.as_u64());
     }
     apic::end_of_interrupt();
-    switch::handle_tick(&frame, r14 as i64);
+    switch::handle_tick(frame, r14 as i64);
 }
 
 extern "x86-interrupt" fn page_fault(mut frame: InterruptStackFrame, code: PageFaultErrorCode) {
-    if !switch::handle_page_fault(&mut frame) {
-        exception(frame, PAGE_FAULT, Some(code.bits()));
-    }
+    on_aligned_stack(|| {
+        if !switch::handle_page_fault(&mut frame) {
+            handle_exception(&frame, PAGE_FAULT, Some(code.bits()));
+        }
+    });
 }
 
 /// It must not be acknowledged.
@@ -293,11 +314,16 @@ extern "x86-interrupt" fn change(_frame: InterruptStackFrame) {
     apic::end_of_interrupt();
 }
 
-/// Reports an exception of the processor, and ends the machine.
+#[inline(always)]
 fn exception(frame: InterruptStackFrame, vector: u8, error_code: Option<u64>) {
+    on_aligned_stack(|| handle_exception(&frame, vector, error_code));
+}
+
+/// Reports an exception of the processor, and ends the machine.
+fn handle_exception(frame: &InterruptStackFrame, vector: u8, error_code: Option<u64>) {
     switch::begin_unmaskable_handler();
     if !matches!(vector, NMI | MACHINE_CHECK) {
-        switch::handle_exception(&frame);
+        switch::handle_exception(frame);
     }
     let place = frame.instruction_pointer.as_u64();
     if vector == NMI && current::is_first() {

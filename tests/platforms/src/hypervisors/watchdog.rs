@@ -1,4 +1,4 @@
-//! A node that hangs restarts, and one that is paused or starved does not.
+//! A node that hangs restarts, and one that is paused or starved does not. The next run knows why one has failed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -18,6 +18,10 @@ const DEBUGGER: &str = "-gdb unix:gdb.sock,server=on,wait=off";
 const FUNCTION: &str = "read_wall_clock";
 /// A jump to itself, in hexadecimal.
 const ENDLESS_LOOP: &str = "ebfe";
+/// `mov rax, [0x7000_0000_0000]`, where nothing is mapped.
+const WILD_READ: &str = "48a10000000000700000";
+/// The exit status of QEMU after an exception (`Exit` in `unikernel/platform`).
+const EXCEPTION: i32 = 39;
 const MESSAGE: &str = "the node hangs at";
 /// More than the watchdog takes.
 const LONG: Duration = Duration::from_secs(40);
@@ -36,6 +40,25 @@ pub fn by_timer(world: &mut World) -> Result<()> {
 /// The real-time clock is taken by the witness for leases.
 pub fn with_leases(world: &mut World) -> Result<()> {
     check(world, Model { words: "coterie.reads=lease coterie.clock=continuous", ..Q35 })
+}
+
+/// A page fault of the node is reported once, and recorded on the disk.
+pub fn page_fault(world: &mut World) -> Result<()> {
+    let cluster = world.cluster()?;
+    Lone::prepare(&cluster)?;
+    let options = &format!("{DEBUGGER} -device isa-debug-exit,iobase=0xf4,iosize=0x04");
+    let mut machine = Lone::start(&cluster, Model { options, ..Q35 })?;
+    machine.expect_start(1)?;
+    replace_code(&cluster, address_of(FUNCTION)?, WILD_READ)?;
+    machine.expect_end(EXCEPTION)?;
+    ensure!(machine.printed().matches("fatal").count() == 1, "{}", machine.printed());
+
+    let machine = Lone::start(&cluster, Q35)?;
+    machine.expect_start(2)?;
+    let recorded = "the previous run has failed: exception 14 (page fault)";
+    wait::until("the next run knows why", RESTARTS_WITHIN, || {
+        Ok(machine.printed().contains(recorded))
+    })
 }
 
 fn check(world: &mut World, model: Model<'_>) -> Result<()> {
@@ -89,15 +112,16 @@ fn address_of(function: &str) -> Result<u64> {
     Ok(u64::from_str_radix(address, 16)?)
 }
 
-/// Replaces two bytes of the running image by GDB's remote protocol, and returns the old ones.
+/// Replaces some bytes of the running image by GDB's remote protocol, and returns the old ones.
 fn replace_code(cluster: &Cluster, address: u64, code: &str) -> Result<String> {
     let socket = UnixStream::connect(cluster.folder().join("gdb.sock"))?;
     socket.set_read_timeout(Some(harness::TIMEOUT))?;
     let mut replies = BufReader::new(&socket);
     let mut ask = |request: &str| exchange(&socket, &mut replies, request);
-    let old = ask(&format!("m{address:x},2"))?;
-    ensure!(old.len() == 4, "the debugger has read '{old}'");
-    ensure!(ask(&format!("M{address:x},2:{code}"))? == "OK", "the debugger cannot write");
+    let place = format!("{address:x},{:x}", code.len() / 2);
+    let old = ask(&format!("m{place}"))?;
+    ensure!(old.len() == code.len(), "the debugger has read '{old}'");
+    ensure!(ask(&format!("M{place}:{code}"))? == "OK", "the debugger cannot write");
     ensure!(ask("D")? == "OK", "the debugger does not detach");
     Ok(old)
 }

@@ -296,6 +296,7 @@ pub const AREAS: &[Area] = &[
         full("watchdog-alarm", 300, hypervisors::watchdog::by_alarm),
         full("watchdog-timer", 300, hypervisors::watchdog::by_timer),
         full("watchdog-leases", 300, hypervisors::watchdog::with_leases),
+        default("page-fault", 60, hypervisors::watchdog::page_fault),
         default("boot-disk", 90, hypervisors::boot_disk::grows),
         full("boot-firmwares", 180, hypervisors::boot_disk::firmwares),
         full("boot-seeds", 120, hypervisors::boot_disk::seeds),
