@@ -14,6 +14,8 @@ pub const CONNECTIONS: usize = 64;
 pub const SERVICE: &str = "orders";
 /// [`Spread::measure`] sends at least so many requests.
 pub const REQUESTS: usize = 10_000;
+/// A hash assigns the connections, so one set of them is uneven by 15 % in one run of 60.
+const SETS_OF_CONNECTIONS: usize = 3;
 /// A shard has reported its figures after this time.
 const REPORTED: Duration = Duration::from_millis(1_200);
 
@@ -58,9 +60,12 @@ impl Spread {
     /// # Errors
     /// If one fails, or is not counted by exactly one shard.
     pub fn measure(cluster: &Cluster) -> Result<Spread> {
-        let (mut clients, mut sent) = (connect(cluster, 1)?, 0);
-        while sent < REQUESTS {
-            sent += load(&mut clients, 1)?.sent;
+        let mut sent = 0;
+        for set in 1..=SETS_OF_CONNECTIONS {
+            let mut clients = connect(cluster, 1)?;
+            while sent < set * REQUESTS {
+                sent += load(&mut clients, 1)?.sent;
+            }
         }
         wait::sleep(REPORTED)?;
         let requests = column(&cluster.shell_json(1, "mesh status")?["shards"], "requests");
