@@ -1,4 +1,4 @@
-//! A node that hangs restarts, and one that is paused or starved does not. The next run knows why one has failed.
+//! A node that hangs restarts, and one that is paused or starved does not. The next run knows why one failed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
