@@ -5,8 +5,8 @@
 
 use alloc::sync::Arc;
 use core::fmt;
-use core::sync::atomic::AtomicU64;
 use core::sync::atomic::Ordering::Relaxed;
+use core::sync::atomic::{AtomicBool, AtomicU64};
 
 use once_cell::race::OnceBox;
 use sandbox::{Processor, Sandboxes};
@@ -30,7 +30,8 @@ pub(super) struct Costs {
     warm_up: u64,
     /// A function is compiled when it has used this much for each of its instructions.
     per_instruction: u64,
-    /// Nothing is compiled before hot functions have used this much more, which pays for the first one.
+    /// The first function has to use this much more. A program that spreads its work over many functions
+    /// gains nothing until most of them are compiled, and thus has to run longer before that begins.
     start: u64,
     /// Entering compiled code, and leaving it.
     pub(super) switch: u32,
@@ -48,10 +49,11 @@ const REAL: Costs = Costs {
     change: 1_000,
     first_wait: 250_000,
 };
-/// QEMU has to translate the compiler, and then all that it produces.
+/// QEMU has to translate the compiler, and then all that it produces. It slows the interpreter down more than
+/// the compiler.
 const EMULATED: Costs = Costs {
     warm_up: 1_000_000,
-    per_instruction: 200,
+    per_instruction: 100,
     start: 1_500_000,
     switch: 300,
     change: 4_000,
@@ -79,8 +81,8 @@ pub struct CodeCache {
     processor: Processor,
     /// The fuel that was used without a library.
     warmth: AtomicU64,
-    /// The fuel that functions have used although they were hot.
-    overdue: AtomicU64,
+    /// Whether a function has been hot enough to be the first.
+    begun: AtomicBool,
     library: OnceBox<[Library; 1]>,
     /// Nobody waits for it, because the host may have suspended its holder.
     workshop: Mutex<Workshop>,
@@ -101,7 +103,7 @@ impl CodeCache {
             costs: if processor.is_emulated { EMULATED } else { REAL },
             processor,
             warmth: AtomicU64::new(0),
-            overdue: AtomicU64::new(0),
+            begun: AtomicBool::new(false),
             library: OnceBox::new(),
             workshop: Mutex::default(),
         }
@@ -111,6 +113,7 @@ impl CodeCache {
     /// Returns `None` if there is no memory for one.
     pub fn filled(mut self) -> Option<CodeCache> {
         self.costs = NONE;
+        *self.begun.get_mut() = true;
         let mut workshop = self.workshop.lock();
         let library = self.open_library(&mut workshop).ok()?;
         for function in (0..self.module.function_count()).filter(|it| self.threshold(*it).is_some())
@@ -163,17 +166,27 @@ impl CodeCache {
         (is_defined && length <= INSTRUCTIONS_MAX).then_some(heat)
     }
 
-    /// Takes a sample in a function that is not compiled, which stands for so much fuel. Then it compiles,
-    /// for a time in proportion to that.
-    pub(super) fn sample(&self, library: &Library, function: u32, fuel: u32) {
+    /// Adds a sample to a function's heat, and returns whether that exceeds its threshold by `margin`.
+    fn add_heat(&self, library: &Library, function: u32, fuel: u32, margin: u64) -> bool {
         let heat = library.heat(function);
         // A sample of another processor may get lost.
         let sum = heat.load(Relaxed).saturating_add(fuel);
         heat.store(sum, Relaxed);
-        if self.threshold(function).is_none_or(|threshold| u64::from(sum) < threshold) {
-            return;
+        self.threshold(function).is_some_and(|threshold| u64::from(sum) >= threshold + margin)
+    }
+
+    /// Whether compiling has begun. Until then, this takes the samples, which may be rare.
+    pub(super) fn has_begun(&self, library: &Library, function: u32, fuel: u32) -> bool {
+        if !self.begun.load(Relaxed) && self.add_heat(library, function, fuel, self.costs.start) {
+            self.begun.store(true, Relaxed);
         }
-        if self.overdue.fetch_add(fuel.into(), Relaxed) < self.costs.start {
+        self.begun.load(Relaxed)
+    }
+
+    /// Takes a sample in a function that is not compiled, which stands for so much fuel. Then it compiles,
+    /// for a time in proportion to that.
+    pub(super) fn sample(&self, library: &Library, function: u32, fuel: u32) {
+        if !self.add_heat(library, function, fuel, 0) {
             return;
         }
         let Some(mut workshop) = self.workshop.try_lock() else { return };
@@ -181,7 +194,7 @@ impl CodeCache {
             && (library.compiled(function).is_some()
                 || self.begin(function, &mut workshop).is_err())
         {
-            return heat.store(0, Relaxed);
+            return library.heat(function).store(0, Relaxed);
         }
         let current = workshop.job.as_ref().map_or(function, |(job, _)| job.function);
         let work = u64::from(fuel).div_ceil(FUEL_PER_WORK) as usize;

@@ -28,6 +28,8 @@ use switch::{Failure, Run, Switch};
 /// from following a loop.
 const BURST_MIN: u32 = 23;
 const BURST_MAX: u32 = 2_039;
+/// The fuel between two looks until compiling has begun.
+const SURVEY_BURST: u32 = 16_381;
 /// The fuel between two looks while a module is cold.
 const COLD_BURST: u32 = 65_521;
 /// The most fuel of one run. A sandbox ends code that takes far longer than this can.
@@ -86,6 +88,10 @@ impl Native {
             return Ok(0);
         };
         let Some(compiled) = library.compiled(function) else {
+            if !cache.has_begun(library, function, unsampled.min(SURVEY_BURST)) {
+                self.wait = SURVEY_BURST;
+                return Ok(0);
+            }
             cache.sample(library, function, unsampled.min(BURST_MAX));
             self.wait = self.burst;
             self.burst = (2 * self.burst + 1).min(BURST_MAX);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::Prng;
-use hostbox::{HOST, empty_cache, full_cache};
+use hostbox::{HOST, OTHER_HOST, empty_cache, full_cache};
 use wasm::{Chunks, CodeBudget, CodeCache, Instance, Limits, Module, Restorer, Stop, Trap};
 
 use crate::support::{begin, call, compare_with_compiled, module, send_chunks};
@@ -60,6 +60,27 @@ fn a_cold_program_takes_no_memory_and_a_hot_one_returns_all_of_it() {
     assert!((1..with_sandbox).contains(&budget.used_bytes()));
     drop(cache);
     assert_eq!((budget.used_bytes(), budget.refusals()), (0, 0));
+}
+
+#[test]
+fn under_emulation_a_program_with_many_warm_functions_waits_longer_than_one_with_a_hot_one() {
+    let fuel_before_code = |functions: usize| {
+        let function = "(func (local i32) (loop (br_if 0 (i32.lt_u \
+            (local.tee 0 (i32.add (local.get 0) (i32.const 1))) (i32.const 500)))))";
+        let calls: String = (0..functions).map(|index| format!("(call {index})")).collect();
+        let module = module(&format!(
+            r#"(module (memory 1) {} (func (export "work") (loop {calls} (br 0))))"#,
+            function.repeat(functions)
+        ));
+        let mut instance = start(&module, Some(&Arc::new(empty_cache(&module, &OTHER_HOST))));
+        begin(&mut instance, "work", &[]);
+        while instance.compiled_fuel() == 0 && instance.fuel_used() < 100_000_000 {
+            assert_eq!(instance.run(100_000), Stop::OutOfFuel);
+        }
+        instance.fuel_used()
+    };
+    assert!(fuel_before_code(1) < 4_000_000);
+    assert!((15_000_000..50_000_000).contains(&fuel_before_code(20)));
 }
 
 #[test]
