@@ -229,6 +229,18 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Object"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/machine/ledger/prune:
+    post:
+      summary: Consents to the pruning of the blocks up to one; the body says where their archive is
+      parameters:
+        - {name: block, in: query, required: true, schema: {type: integer}}
+        - {name: head, in: query, required: true, schema: {type: string}}
+      requestBody:
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/machine/ledger/link:
     post:
       summary: Makes the end of an earlier ledger the first entry of an empty one
@@ -762,6 +774,8 @@ paths:
         - {name: wait, in: query, description: Seconds, schema: {type: integer, maximum: 3600}}
         - {name: client, in: query, schema: {type: string}}
         - {name: sequence, in: query, schema: {type: integer}}
+        - {name: digest, in: query, description: The SHA-256 of an entry, schema: {type: string}}
+        - {name: since, in: query, description: Milliseconds since 1970, schema: {type: integer}}
       responses:
         "200":
           description: OK
@@ -775,6 +789,7 @@ paths:
       parameters:
         - {name: Coterie-Client, in: header, schema: {type: string}}
         - {name: Coterie-Sequence, in: header, schema: {type: string}}
+        - {name: Coterie-Expiry, in: header, schema: {type: string}}
         - {name: Coterie-Signature, in: header, schema: {type: string}}
       requestBody:
         content:
@@ -802,6 +817,49 @@ paths:
       summary: The founders' public keys, as `members`
       responses:
         "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/blocks:
+    get:
+      summary: The stored blocks from one on, for an archive
+      parameters:
+        - {name: from, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/pruned:
+    get:
+      summary: The signed summary of the pruned blocks
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/tlog/keys:
+    get:
+      summary: The verifier keys with which the replicas sign checkpoints
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/tlog/checkpoint:
+    get:
+      summary: The signed head of the transparency log
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/tlog/tile/{key}:
+    parameters:
+      - {name: key, in: path, required: true, description: Such as 0/000.p/5, schema: {type: string}}
+    get:
+      summary: A tile of the transparency log
+      responses:
+        "200":
+          description: OK
+          content:
+            application/octet-stream: {schema: {type: string, format: binary}}
         default: {$ref: "#/components/responses/Error"}
   /v1/ledger/members:
     get:
@@ -1784,6 +1842,15 @@ components:
         disk_bytes_used: {type: integer}
         disk_bytes: {type: integer}
         disk_bytes_free: {type: integer}
+        client_keys: {type: integer, nullable: true}
+        client_keys_max: {type: integer}
+        pruned: {type: integer, nullable: true}
+        archive: {type: string, nullable: true}
+        pruning: {type: string, nullable: true}
+        entries_left: {type: integer, nullable: true}
+        seconds_left: {type: integer, nullable: true}
+        witnesses: {type: string, nullable: true}
+        next_expiry: {type: integer, nullable: true}
         missing_blocks: {type: integer, nullable: true}
         damaged_records: {type: integer, nullable: true}
         fetched_blocks: {type: integer, nullable: true}

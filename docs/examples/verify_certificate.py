@@ -89,6 +89,8 @@ def verify(proof, keys, changes=None):
         key, scope, phase, signed = dict(members)[author], group, 1, request[:-64]
     else:
         key, scope, phase, signed = author, group_of(keys, None, 0).digest, 2, entry
+        if request[42:44] == bytes(2):
+            phase = 6  # The serial is an expiry.
     statement = b"cot-led\x01" + scope + struct.pack("<BQQ", phase, 0, serial) + sha256(signed).digest()
     require(is_signed(key, statement, request[-64:]), "the signature of the author is not valid")
 
@@ -135,6 +137,8 @@ def parse_request(request):
     if author == 0:
         author, at = request[2:34], 34
     serial, count = struct.unpack_from("<QH", request, at)
+    if count == 0 and isinstance(author, bytes):
+        count = 1  # The request expires.
     entries, at = [], at + 10
     for _ in range(count):
         length = struct.unpack_from("<I", request, at)[0]

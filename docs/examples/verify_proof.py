@@ -60,7 +60,9 @@ def verify_entries(proof: Json, founders: bytes) -> None:
         require(("client" in it) != ("gateway" in it), "an entry has one author")
         if "client" in it:
             author = b"\0\0" + digest(it["client"])
-            signed = b"cot-led\1" + founders + struct.pack("<BQQ", 2, 0, it["sequence"])
+            require(("sequence" in it) != ("expiry" in it), "an entry has a sequence or an expiry")
+            kind, number = (2, it["sequence"]) if "sequence" in it else (6, it["expiry"])
+            signed = b"cot-led\1" + founders + struct.pack("<BQQ", kind, 0, number)
             is_good = is_signed(author[2:], signed + sha256(entry).digest(), bytes.fromhex(it["signature"]))
             require(is_good, f"the client has not signed entry {it['seq']}")
         else:

@@ -7,21 +7,24 @@
 //! | 3, checkpoint | the certificate of a checkpoint, whose state includes the head of the hash chain |
 //! | 4, state | such a certificate and the state, which replaces decisions that the node has missed |
 //! | 5, void | the index of a damaged record (8 bytes) that is no longer needed |
+//! | 6, pruned | the summary of the first blocks, which replaces them, and the signatures of a quorum |
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Reader, Writer};
 use bft::QuorumCertificate;
 use bytes::Bytes;
 
 use crate::decision::Decision;
+use crate::pruning::Pruned;
 
 const DECIDED: u8 = 1;
 const EXECUTED: u8 = 2;
 const CHECKPOINT: u8 = 3;
 const STATE: u8 = 4;
 const VOID: u8 = 5;
+const PRUNED: u8 = 6;
 
 /// A record of the entry log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,6 +48,8 @@ pub enum Archived {
     },
     /// The record with this index is damaged, and the log is complete without it.
     Void(u64),
+    /// The first blocks are in an archive.
+    Pruned(Arc<Pruned>),
 }
 
 impl Archived {
@@ -69,6 +74,7 @@ impl Archived {
                 Writer::new(&mut bytes).u64(*record);
                 VOID
             }
+            Archived::Pruned(pruned) => return (PRUNED, pruned.to_bytes().into()),
         };
         (kind, bytes.into())
     }
@@ -97,6 +103,7 @@ impl Archived {
             VOID => {
                 reader.u64().and_then(|record| reader.finish().map(|()| Archived::Void(record)))
             }
+            PRUNED => Codec::from_bytes(bytes).map(Archived::Pruned),
             _ => Err(DecodeError),
         }
     }

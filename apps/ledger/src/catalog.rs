@@ -48,13 +48,16 @@ pub struct Catalog {
     /// Unreadable records that may still matter, and those that no longer do.
     damaged: BTreeSet<u64>,
     void: BTreeSet<u64>,
-    last_record: u64,
+    /// The last block that is pruned, and the record that says so, unless that is damaged.
+    pruned: u64,
+    pruned_record: Option<u64>,
+    records: Option<Range<u64>>,
 }
 
 impl Catalog {
     /// Adds a record. Of two copies of a block, the first counts.
     pub fn add(&mut self, record: u64, archived: &Archived) {
-        self.last_record = self.last_record.max(record);
+        self.note_record(record);
         match archived {
             Archived::Decision { decision, .. } => self.add_block(decision.number(), record),
             Archived::Checkpoint(certificate) | Archived::State { certificate, .. } => {
@@ -67,7 +70,54 @@ impl Catalog {
                 self.damaged.remove(other);
                 self.void.insert(*other);
             }
+            Archived::Pruned(it) if it.prefix.block >= self.pruned => {
+                self.pruned = it.prefix.block;
+                self.pruned_record = Some(record);
+            }
+            Archived::Pruned(_) => {}
         }
+        self.drop_pruned();
+    }
+
+    fn note_record(&mut self, record: u64) {
+        let known = self.records.get_or_insert(record..record + 1);
+        *known = known.start.min(record)..known.end.max(record + 1);
+    }
+
+    fn drop_pruned(&mut self) {
+        self.checkpoints
+            .drain(..self.checkpoints.iter().take_while(|it| it.block <= self.pruned).count());
+        self.extents
+            .drain(..self.extents.iter().take_while(|it| it.blocks.end <= self.pruned + 1).count());
+        if let Some(first) = self.extents.first_mut().filter(|it| it.blocks.start <= self.pruned) {
+            *first = first.tail(self.pruned + 1);
+        }
+    }
+
+    /// The last block that is pruned, or 0.
+    pub fn pruned(&self) -> u64 {
+        self.pruned
+    }
+
+    /// The first record that a pruned log needs. `None` unless it has an intact record of its pruning.
+    pub fn first_needed(&self) -> Option<u64> {
+        let others = self
+            .extents
+            .iter()
+            .map(|it| it.record)
+            .chain(self.checkpoints.iter().map(|it| it.record));
+        Some(others.fold(self.pruned_record?, u64::min))
+    }
+
+    /// Whether the record of the pruning is damaged.
+    pub fn has_lost_pruning(&self) -> bool {
+        self.pruned > 0 && self.pruned_record.is_none()
+    }
+
+    /// The records before this one were removed from the log.
+    pub fn forget_before(&mut self, record: u64) {
+        self.damaged = self.damaged.split_off(&record);
+        self.void = self.void.split_off(&record);
     }
 
     fn add_block(&mut self, block: u64, record: u64) {
@@ -84,7 +134,8 @@ impl Catalog {
 
     /// A record cannot be read. Returns whether that is news.
     pub fn lose(&mut self, record: u64) -> bool {
-        self.last_record = self.last_record.max(record);
+        self.note_record(record);
+        self.pruned_record.take_if(|it| *it == record);
         self.checkpoints.retain(|it| it.record != record);
         let found = self.extents.iter().position(|it| it.records().contains(&record));
         if let Some(at) = found {
@@ -116,6 +167,7 @@ impl Catalog {
 
     /// The runs of missing blocks from `first` on, if at least `decided` blocks exist.
     pub fn missing(&self, first: u64, decided: u64) -> impl Iterator<Item = Range<u64>> {
+        let first = first.max(self.pruned + 1);
         let present = self.extents_from(first).iter().map(|it| it.blocks.clone());
         let mut next = first;
         present
@@ -129,16 +181,16 @@ impl Catalog {
         &self.damaged
     }
 
-    /// The records in the order for a [`crate::Verifier`]. A log without a state or a repair must be in order
-    /// by itself. A damaged record comes where the first block is missing, or else last.
+    /// The records in the order for a [`crate::Verifier`]. A log without a state, a repair or a pruning must
+    /// be in order by itself. A damaged record comes where the first block is missing, or else last.
     pub fn order(&self) -> Vec<Range<u64>> {
         let last_state = self.checkpoints.iter().rfind(|it| it.has_state).map(|it| it.block);
-        if last_state.is_none() && self.void.is_empty() {
-            return Vec::from_iter(Some(1..self.last_record + 1).filter(|it| !it.is_empty()));
+        if last_state.is_none() && self.void.is_empty() && self.pruned == 0 {
+            return Vec::from_iter(self.records.clone());
         }
         let mut damaged = self.damaged.first().map(|it| *it..it + 1);
-        let mut order = Vec::new();
-        let mut last = 0;
+        let mut order = Vec::from_iter(self.pruned_record.map(|it| it..it + 1));
+        let mut last = self.pruned_record.map_or(0, |_| self.pruned);
         let mut checkpoints = self.checkpoints.iter().peekable();
         for extent in self.extents.iter().map(Some).chain([None]) {
             let first = extent.map_or(u64::MAX, |it| it.blocks.start);

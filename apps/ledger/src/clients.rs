@@ -6,26 +6,47 @@ use alloc::vec::Vec;
 use base::{LiteMap, limits};
 use bft::Batch;
 use bytes::Bytes;
-use crypto::{KEY_BYTES, Keyring, Signature, VerifyingKey};
+use crypto::{Digest, KEY_BYTES, Keyring, Signature, VerifyingKey};
 
 use crate::gateway::AppendError;
 use crate::machine::{Executed, Ledger};
 use crate::request::{Author, Request};
+
+/// The number that a client signs with an entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Nonce {
+    /// A sequence number chosen by the client, starting at 1. Each can only be used for one entry.
+    Sequence(u64),
+    /// The entry is refused once the ledger has so many entries with an expiry.
+    Expiry(u64),
+}
 
 /// An entry signed by its client, not verified yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedEntry {
     /// The client's public key.
     pub client: [u8; KEY_BYTES],
-    /// A sequence number chosen by the client, starting at 1. Each can only be used for one entry.
-    pub sequence: u64,
+    /// What keeps it from being appended twice.
+    pub nonce: Nonce,
     /// The entry.
     pub entry: Bytes,
     /// The signature.
     pub signature: Signature,
 }
 
-/// Identifies a request: its author and sequence number.
+impl SignedEntry {
+    /// The author and the serial of its request.
+    pub fn name(&self) -> (Author, u64) {
+        match self.nonce {
+            Nonce::Sequence(sequence) => (Author::Client(self.client), sequence),
+            Nonce::Expiry(expiry) => {
+                (Author::Once { key: self.client, entry: Digest::of(&self.entry) }, expiry)
+            }
+        }
+    }
+}
+
+/// Identifies a request: its author and serial.
 type Name = (Author, u64);
 
 /// Pending client requests. `T` identifies whoever waits for the response.
@@ -54,9 +75,8 @@ impl<T> Clients<T> {
         if self.askers.len() >= limits::LEDGER_WAITING_MAX {
             return Err(AppendError::Busy);
         }
-        let author = Author::Client(signed.client);
-        let serial = signed.sequence;
-        let sealed = seal(signed, ledger.keyring())?;
+        let (author, serial) = signed.name();
+        let sealed = seal(signed, (author, serial), ledger.keyring())?;
         ledger.judge(author, serial).map_err(AppendError::Unfit)?;
         if self.askers.contains_key(&(author, serial)) {
             return Err(AppendError::UnderWay);
@@ -127,11 +147,15 @@ impl<T> Clients<T> {
 }
 
 /// Encodes a client's request after verifying its signature.
-fn seal(signed: SignedEntry, keyring: &Keyring) -> Result<Bytes, AppendError> {
-    let SignedEntry { client, sequence, entry, signature } = signed;
+fn seal(
+    signed: SignedEntry,
+    (author, serial): Name,
+    keyring: &Keyring,
+) -> Result<Bytes, AppendError> {
+    let SignedEntry { client, entry, signature, .. } = signed;
     VerifyingKey::from_bytes(&client).map_err(AppendError::Key)?;
     let entries = Vec::from([entry]);
-    let request = Request { author: Author::Client(client), serial: sequence, entries };
+    let request = Request { author, serial, entries };
     let sealed = request.with_signature(&signature);
     match Request::open(&sealed, keyring) {
         Some(_) => Ok(sealed),

@@ -24,15 +24,21 @@ pub enum Subject<'a> {
     Successors(&'a Members),
     /// This node may become a replica with this key. The owner signs that with the keys of the founders.
     Invitation(NodeId, [u8; KEY_BYTES]),
+    /// The replicas execute expiring requests.
+    Expiries,
+    /// The [`crate::Prefix`] with this digest replaces its blocks.
+    Pruning(Digest),
 }
 
 impl Subject<'_> {
-    /// What each member of this group signs. Phases 1 and 2 are those of requests.
+    /// What each member of this group signs. Phases 1, 2 and 6 are those of requests.
     pub fn statement(self, keyring: &Keyring) -> Statement {
         let (phase, sequence, digest) = match self {
             Subject::TreeHead(size, root) => (3, size, root),
             Subject::Successors(members) => (4, keyring.epoch() + 1, members.digest()),
             Subject::Invitation(node, key) => (5, node.get().into(), Digest(key)),
+            Subject::Expiries => (7, 0, Digest::default()),
+            Subject::Pruning(prefix) => (8, 0, prefix),
         };
         Statement { protocol: PROTOCOL, group: keyring.group(), phase, view: 0, sequence, digest }
     }

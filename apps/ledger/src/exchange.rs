@@ -12,8 +12,9 @@
 //! | 0x87 | following | the last executed block:8, public key:32, invitation |
 //! | 0x88 | progress | the last executed block:8 |
 //! | 0x89 | ask to sign a tree head | epoch:8, size:8 |
-//! | 0x8a | ask to approve a change | epoch:8, the digest of the members:32 |
+//! | 0x8a | ask to approve a change, a prefix or expiries | epoch:8, its digest, or zeros:32 |
 //! | 0x8b | signature | epoch:8, the root or that digest:32, signature:64 |
+//! | 0x8c | pruned | the last pruned block:8, the record that replaces those blocks |
 
 use alloc::vec::Vec;
 
@@ -71,12 +72,17 @@ pub enum Exchange {
     },
     AskApproval {
         epoch: u64,
-        members: Digest,
+        digest: Digest,
     },
     Signature {
         epoch: u64,
         digest: Digest,
         signature: Signature,
+    },
+    /// The answer to a request for blocks that the sender has dropped.
+    Pruned {
+        block: u64,
+        record: Bytes,
     },
 }
 
@@ -119,12 +125,13 @@ impl Exchange {
             },
             (0x88, block) => Exchange::Progress { block },
             (0x89, epoch) => Exchange::AskTreeHead { epoch, size: reader.u64()? },
-            (0x8a, epoch) => Exchange::AskApproval { epoch, members: Codec::read(&mut reader)? },
+            (0x8a, epoch) => Exchange::AskApproval { epoch, digest: Codec::read(&mut reader)? },
             (0x8b, epoch) => Exchange::Signature {
                 epoch,
                 digest: Codec::read(&mut reader)?,
                 signature: Codec::read(&mut reader)?,
             },
+            (0x8c, block) => Exchange::Pruned { block, record: content.slice_ref(reader.rest()) },
             _ => return Err(DecodeError),
         };
         reader.finish().map(|()| message)
@@ -154,11 +161,10 @@ impl Exchange {
             Exchange::Following { block, key, invitation } => {
                 writer.u8(0x87).u64(*block).bytes(key).bytes(invitation)
             }
+            Exchange::Pruned { block, record } => writer.u8(0x8c).u64(*block).bytes(record),
             Exchange::Progress { block } => writer.u8(0x88).u64(*block),
             Exchange::AskTreeHead { epoch, size } => writer.u8(0x89).u64(*epoch).u64(*size),
-            Exchange::AskApproval { epoch, members } => {
-                writer.u8(0x8a).u64(*epoch).bytes(&members.0)
-            }
+            Exchange::AskApproval { epoch, digest } => writer.u8(0x8a).u64(*epoch).bytes(&digest.0),
             Exchange::Signature { epoch, digest, signature } => {
                 writer.u8(0x8b).u64(*epoch).bytes(&digest.0).bytes(&signature.0)
             }
@@ -188,8 +194,9 @@ mod tests {
             Exchange::Consensus { epoch: 1, message: "vote".into() },
             Exchange::Following { block: 3, key: [5; 32], invitation: "signed".into() },
             Exchange::Progress { block: 3 },
+            Exchange::Pruned { block: 3, record: "prefix".into() },
             Exchange::AskTreeHead { epoch: 2, size: 7 },
-            Exchange::AskApproval { epoch: 2, members: Digest([1; 32]) },
+            Exchange::AskApproval { epoch: 2, digest: Digest([1; 32]) },
             Exchange::Signature {
                 epoch: 2,
                 digest: Digest([1; 32]),

@@ -29,7 +29,7 @@ pub enum AppendError {
     #[error("the client's key: {0}")]
     Key(KeyError),
     /// The signature does not match this client, entry, sequence and group.
-    #[error("the signature is not one of this client for this sequence, entry and group")]
+    #[error("the signature is not one of this client for this sequence or expiry, entry and group")]
     Signature,
     /// The request would have no effect.
     #[error(transparent)]
@@ -189,7 +189,9 @@ impl<T> Gateway<T> {
                 self.in_flight.remove(&executed.serial).map(|it| it.0)
             }
             Author::Gateway(_) => return Vec::new(), // Its serials are its own.
-            Author::Client(_) => self.clients.handle_executed(executed).map(|one| Vec::from([one])),
+            Author::Client(_) | Author::Once { .. } => {
+                self.clients.handle_executed(executed).map(|one| Vec::from([one]))
+            }
         };
         let positions = executed.first..;
         let receipts = clients.unwrap_or_default().into_iter().zip(positions).zip(&executed.heads);
@@ -239,6 +241,7 @@ mod tests {
     use bft::Sequence;
 
     use super::*;
+    use crate::clients::Nonce;
     use crate::machine::Ledger;
     use crate::request::tests::{id, key, keyring, of_client};
     use crate::serials::Stale;
@@ -260,13 +263,13 @@ mod tests {
             let signature = crypto::Signature(sealed[sealed.len() - 64..].try_into().unwrap());
             let client = key(70).verifying_key().to_bytes();
             let entry = Bytes::from_static(b"mine");
-            SignedEntry { client, sequence: serial, entry, signature }
+            SignedEntry { client, nonce: Nonce::Sequence(serial), entry, signature }
         };
         for (client, serial) in [(1, 1), (2, 2), (3, 3)] {
             gateway.submit(client, signed(serial), &ledger).unwrap();
         }
         assert_eq!(gateway.submit(9, signed(1), &ledger), Err(AppendError::UnderWay));
-        let forged = SignedEntry { sequence: 4, ..signed(5) };
+        let forged = SignedEntry { nonce: Nonce::Sequence(4), ..signed(5) };
         assert_eq!(gateway.submit(9, forged, &ledger), Err(AppendError::Signature));
         let weak = SignedEntry { client: [0; 32], ..signed(5) };
         assert_eq!(gateway.submit(9, weak, &ledger), Err(AppendError::Key(KeyError::Weak)));

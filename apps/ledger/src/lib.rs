@@ -11,11 +11,11 @@
 //! it. Entries are ordered by the sequence numbers of decided batches; the certificate of a batch proves
 //! which requests it contains. Positions and heads follow from that identically at every replica, and
 //! checkpoint certificates prove them. Third parties get proofs from the [`Tree`]. A [`Change`] hands the
-//! ledger over to other replicas.
+//! ledger over to other replicas, and a [`Prefix`] replaces the blocks that are in an archive.
 //!
 //! Replicas only accept requests that are signed, either by the node that received the entries from its
 //! clients (the *gateway*), or by the client itself. So a malicious replica can only append in its own name.
-//! A request is executed once, even if it is ordered several times (`serials`).
+//! A request is executed once, even if it is ordered several times (`serials`, `expiry`).
 //!
 //! This crate has no clock and does no I/O. Nodes store each batch as a [`Decision`], which can be verified
 //! on its own. [`Archived`] covers all kinds of records on the disk.
@@ -31,23 +31,31 @@ mod clients;
 mod decision;
 mod endorsement;
 mod exchange;
+mod expiry;
 mod gateway;
+mod lookup;
 mod machine;
+mod pruning;
 mod request;
 mod serials;
+mod tlog;
 mod tree;
 mod verifier;
 
 pub use archive::Archived;
 pub use catalog::{Catalog, Extent};
 pub use change::{Change, Epoch, Members};
-pub use clients::SignedEntry;
+pub use clients::{Nonce, SignedEntry};
 pub use decision::{Decision, DecisionError};
 pub use endorsement::{Endorsement, Subject, quorums};
 pub use exchange::Exchange;
+pub use expiry::{Consent, Fingerprint};
 pub use gateway::{AppendError, Gateway, LINK_SERIAL, Receipt};
+pub use lookup::{Filter, Lookup};
 pub use machine::{Executed, Ledger, Unfit, chain};
+pub use pruning::{Prefix, PruneRequest, Pruned, Replay};
 pub use request::{Author, Request};
 pub use serials::Stale;
-pub use tree::{Leaves, Tree, leaf};
+pub use tlog::{Checkpoint, NoteKey, Tile};
+pub use tree::{Leaf, Leaves, Tree, leaf};
 pub use verifier::{Fault, Flaw, Verifier};

@@ -12,12 +12,15 @@ use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
 
 use crate::change::{Change, Epoch};
 use crate::decision::Decision;
+use crate::expiry::{Consent, Expiries};
 use crate::request::{Author, Request};
 use crate::serials::{Serials, Stale};
 
 /// Format version of snapshots while the founders are the replicas, and later.
 const VERSION: u8 = 2;
 const VERSION_WITH_EPOCH: u8 = 3;
+/// This one has the expiring requests, followed by a snapshot of one of the other formats.
+const VERSION_WITH_EXPIRIES: u8 = 4;
 
 /// The state of the ledger after a number of batches: the end of the hash chain, and which requests of each
 /// author were executed. It does not contain the entries, only the head that commits to them.
@@ -30,6 +33,8 @@ pub struct Ledger {
     head: Digest,
     gateways: BTreeMap<NodeId, Serials>,
     clients: BTreeMap<[u8; KEY_BYTES], Serials>,
+    /// `None` until a quorum has consented.
+    expiries: Option<Expiries>,
 }
 
 /// The head at a position, computed from the previous head and the entry.
@@ -39,7 +44,7 @@ pub fn chain(before: Digest, position: u64, author: Author, entry: &[u8]) -> Dig
     match author {
         Author::Gateway(id) => hasher.update(&id.get().to_le_bytes()),
         // No node has the ID 0.
-        Author::Client(key) => hasher.update(&[0; 2]).update(&key),
+        Author::Client(key) | Author::Once { key, .. } => hasher.update(&[0; 2]).update(&key),
     };
     hasher.update(&(entry.len() as u64).to_le_bytes()).update(entry);
     hasher.finish()
@@ -52,8 +57,19 @@ pub enum Unfit {
     #[error(transparent)]
     Stale(Stale),
     /// It comes from a new client, and the maximum number of clients is reached.
-    #[error("{} other clients sign themselves: no more do", base::limits::LEDGER_CLIENTS_MAX)]
+    #[error(
+        "{} other keys have signed entries with a sequence, which is the limit; use an expiry instead",
+        limits::LEDGER_CLIENTS_MAX
+    )]
     TooManyClients,
+    /// Its expiry is too far ahead.
+    #[error("the expiry is too far ahead; use the next_expiry that a node reports")]
+    ExpiresTooLate,
+    /// It expires, and no quorum has consented to such requests yet.
+    #[error(
+        "the ledger accepts no entries with an expiry until the upgrade of the cluster is finished"
+    )]
+    NoConsent,
 }
 
 /// A request that was executed.
@@ -79,7 +95,7 @@ impl Ledger {
         let applied = Sequence(0);
         let head = Digest::default();
         let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
-        Ledger { keyring, epoch: None, applied, length: 0, head, gateways, clients }
+        Ledger { keyring, epoch: None, applied, length: 0, head, gateways, clients, expiries: None }
     }
 
     /// Whether a request with this author and serial would be executed now.
@@ -90,6 +106,11 @@ impl Ledger {
         let known = match author {
             Author::Gateway(id) => self.gateways.get(&id),
             Author::Client(key) => self.clients.get(&key),
+            Author::Once { .. } => {
+                let known = self.expiries.as_ref().zip(author.fingerprint(serial));
+                let (expiries, request) = known.ok_or(Unfit::NoConsent)?;
+                return expiries.judge(request, serial);
+            }
         };
         match (known, author) {
             (None, Author::Client(_)) if self.clients.len() >= limits::LEDGER_CLIENTS_MAX => {
@@ -122,6 +143,27 @@ impl Ledger {
     /// Number of entries, which is also the position of the last one.
     pub fn length(&self) -> u64 {
         self.length
+    }
+
+    /// Number of clients that have signed entries with a sequence.
+    pub fn clients(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Whether a quorum has consented to expiring requests.
+    pub fn accepts_expiries(&self) -> bool {
+        self.expiries.is_some()
+    }
+
+    /// No executed request has a later expiry than this. `None` if none has any.
+    pub fn last_expiry(&self) -> Option<u64> {
+        let count = self.expiries.as_ref()?.count.checked_sub(1)?;
+        Some(count.saturating_add(limits::LEDGER_EXPIRY_AHEAD_MAX))
+    }
+
+    /// The expiry to offer for a new request.
+    pub fn next_expiry(&self) -> u64 {
+        self.expiries.as_ref().map_or(0, |it| it.count).saturating_add(limits::LEDGER_EXPIRY_AHEAD)
     }
 
     /// The head of the hash chain.
@@ -158,6 +200,9 @@ impl Ledger {
             };
             executed.extend(request.and_then(|request| self.execute(index, request)));
         }
+        if self.expiries.is_none() && Consent::is_in(batch, &self.keyring) {
+            self.expiries = Some(Expiries::default());
+        }
         if let Some((keyring, change)) = Change::find(batch, &self.keyring) {
             let epoch =
                 Epoch { number: keyring.epoch(), after: sequence, entries: self.length, change };
@@ -190,11 +235,11 @@ impl Ledger {
     fn execute(&mut self, index: usize, request: Request) -> Option<Executed> {
         let Request { author, serial, entries } = request;
         self.judge(author, serial).ok()?;
-        let serials = match author {
-            Author::Gateway(id) => self.gateways.entry(id).or_default(),
-            Author::Client(key) => self.clients.entry(key).or_default(),
-        };
-        serials.admit(serial);
+        match author {
+            Author::Gateway(id) => _ = self.gateways.entry(id).or_default().admit(serial),
+            Author::Client(key) => _ = self.clients.entry(key).or_default().admit(serial),
+            Author::Once { .. } => self.expiries.as_mut()?.admit(author.fingerprint(serial)?),
+        }
         let first = self.length + 1;
         let previous = self.head;
         let heads = entries.iter().map(|entry| self.append(author, entry)).collect();
@@ -212,6 +257,9 @@ impl Ledger {
     pub fn snapshot(&self) -> Bytes {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
+        if let Some(expiries) = &self.expiries {
+            expiries.write(writer.u8(VERSION_WITH_EXPIRIES));
+        }
         writer.u8(if self.epoch.is_some() { VERSION_WITH_EPOCH } else { VERSION });
         if let Some(epoch) = &self.epoch {
             epoch.write(&mut writer);
@@ -235,7 +283,11 @@ impl Ledger {
     /// If the snapshot is invalid.
     pub fn restore(bytes: &[u8], keyring: Keyring) -> Result<Ledger, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let (keyring, epoch) = match reader.u8()? {
+        let (expiries, version) = match reader.u8()? {
+            VERSION_WITH_EXPIRIES => (Some(Expiries::read(&mut reader)?), reader.u8()?),
+            version => (None, version),
+        };
+        let (keyring, epoch) = match version {
             VERSION if keyring.epoch() == 0 => (keyring, None),
             VERSION_WITH_EPOCH => {
                 let epoch = Epoch::read(&mut reader)?;
@@ -254,7 +306,7 @@ impl Ledger {
             reader.bytes(KEY_BYTES)?.try_into().map_err(|_| DecodeError)
         })?;
         reader.finish()?;
-        Ok(Ledger { keyring, epoch, applied, length, head, gateways, clients })
+        Ok(Ledger { keyring, epoch, applied, length, head, gateways, clients, expiries })
     }
 }
 

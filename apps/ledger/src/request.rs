@@ -3,12 +3,14 @@
 //! ```text
 //! gateway   node ID (u16)           serial (u64)     count (u16)   entries, each with its length (u32) first
 //! client    0 (u16)   its key (32)  sequence (u64)   1 (u16)       the entry with its length (u32) first
+//! expiring  0 (u16)   its key (32)  expiry (u64)     0 (u16)       the entry with its length (u32) first
 //! ```
-//! Both are followed by a signature (64 bytes); numbers are little-endian.
+//! All are followed by a signature (64 bytes); numbers are little-endian.
 //!
 //! A client signs these 89 bytes: `cot-led` and a byte 1, the founding group (32, shown by `bft status`), a
 //! byte 2, eight zero bytes, the sequence (u64), and the SHA-256 of the entry. A gateway signs the same, but
 //! with the current group, a byte 1 instead of the 2, and the SHA-256 of the request without its signature.
+//! An expiring request has a byte 6 instead of the 2, and its expiry instead of the sequence.
 
 use alloc::vec::Vec;
 
@@ -16,14 +18,18 @@ use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::{NodeId, limits};
 use bytes::Bytes;
 use crypto::{
-    Digest, KEY_BYTES, Keyring, SIGNATURE_BYTES, Signature, SigningKey, Statement, VerifyingKey,
+    Digest, Hasher, KEY_BYTES, Keyring, SIGNATURE_BYTES, Signature, SigningKey, Statement,
+    VerifyingKey,
 };
+
+use crate::expiry::Fingerprint;
 
 /// Identifies the protocol and its version in all signed statements.
 pub(crate) const PROTOCOL: [u8; 8] = *b"cot-led\x01";
-/// The kinds of statements: by a gateway, and by a client.
+/// The kinds of statements: by a gateway, by a client with a sequence, and by one with an expiry.
 const APPEND: u8 = 1;
 const CLIENT: u8 = 2;
+const EXPIRING: u8 = 6;
 
 /// The signer of a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,6 +38,27 @@ pub enum Author {
     Gateway(NodeId),
     /// The client itself, identified by its public key.
     Client([u8; KEY_BYTES]),
+    /// A client that the ledger knows only for a single entry. Its serial is the expiry of the request.
+    Once {
+        /// Its public key.
+        key: [u8; KEY_BYTES],
+        /// The digest of the entry.
+        entry: Digest,
+    },
+}
+
+impl Author {
+    /// Identifies its request with this serial, if it is a client.
+    pub fn fingerprint(self, serial: u64) -> Option<Fingerprint> {
+        let mut hasher = Hasher::new();
+        match self {
+            Author::Gateway(_) => return None,
+            Author::Client(key) => hasher.update(&key),
+            Author::Once { key, entry } => hasher.update(&key).update(&entry.0),
+        };
+        hasher.update(&serial.to_le_bytes());
+        hasher.finish().0.first_chunk().copied()
+    }
 }
 
 /// Entries to be appended in this order, under a single signature.
@@ -39,7 +66,8 @@ pub enum Author {
 pub struct Request {
     /// The signer.
     pub author: Author,
-    /// The author's number for this request, which is never reused, not even after a restart.
+    /// The author's number for this request, which is never reused, not even after a restart. Or
+    /// else the expiry.
     pub serial: u64,
     /// The entries: at least one, and exactly one from a client.
     pub entries: Vec<Bytes>,
@@ -70,10 +98,11 @@ impl Request {
         let mut writer = Writer::new(&mut bytes);
         match self.author {
             Author::Gateway(id) => writer.node_id(id),
-            Author::Client(key) => writer.u16(0).bytes(&key),
+            Author::Client(key) | Author::Once { key, .. } => writer.u16(0).bytes(&key),
         };
         writer.u64(self.serial);
-        writer.u16(u16::try_from(self.entries.len()).expect("the limit is below 2^16"));
+        let count = if let Author::Once { .. } = self.author { 0 } else { self.entries.len() };
+        writer.u16(u16::try_from(count).expect("the limit is below 2^16"));
         for entry in &self.entries {
             writer.length_prefixed(entry);
         }
@@ -85,6 +114,7 @@ impl Request {
         let (phase, group, signed) = match self.author {
             Author::Gateway(_) => (APPEND, keyring.group(), unsigned),
             Author::Client(_) => (CLIENT, keyring.founding_group(), &self.entries[0][..]),
+            Author::Once { .. } => (EXPIRING, keyring.founding_group(), &self.entries[0][..]),
         };
         Statement {
             protocol: PROTOCOL,
@@ -106,7 +136,7 @@ impl Request {
         let statement = request.statement(keyring, unsigned);
         let verified = match request.author {
             Author::Gateway(id) => keyring.verify(keyring.slot(id)?, &statement, &signature),
-            Author::Client(key) => {
+            Author::Client(key) | Author::Once { key, .. } => {
                 VerifyingKey::from_bytes(&key).ok()?.verify(&statement, &signature)
             }
         };
@@ -125,17 +155,24 @@ impl Request {
         };
         let serial = reader.u64()?;
         let count = usize::from(reader.u16()?);
-        let count_max = match author {
-            Author::Gateway(_) => limits::LEDGER_REQUEST_MAX_ENTRIES,
-            Author::Client(_) => 1,
+        let counts = match author {
+            Author::Gateway(_) => 1..=limits::LEDGER_REQUEST_MAX_ENTRIES,
+            Author::Client(_) | Author::Once { .. } => 0..=1,
         };
-        ensure(count != 0 && count <= count_max)?;
+        ensure(counts.contains(&count))?;
         let entry = |reader: &mut Reader<'_>| {
             reader.length_prefixed(limits::LEDGER_ENTRY_MAX_BYTES).map(|one| bytes.slice_ref(one))
         };
-        let entries = (0..count).map(|_| entry(&mut reader)).collect::<Result<_, _>>()?;
+        let entries: Vec<_> =
+            (0..count.max(1)).map(|_| entry(&mut reader)).collect::<Result<_, _>>()?;
         Signature::decode(&mut reader)?;
         reader.finish()?;
+        let author = match author {
+            Author::Client(key) if count == 0 => {
+                Author::Once { key, entry: Digest::of(&entries[0]) }
+            }
+            _ => author,
+        };
         Ok(Request { author, serial, entries })
     }
 }
@@ -169,6 +206,25 @@ pub(crate) mod tests {
     pub(crate) fn of_client(number: u16, serial: u64, entry: &'static [u8]) -> Request {
         let author = Author::Client(key(number).verifying_key().to_bytes());
         Request { author, serial, entries: Vec::from([Bytes::from_static(entry)]) }
+    }
+
+    pub(crate) fn expiring(number: u16, expiry: u64, entry: &'static [u8]) -> Request {
+        let author =
+            Author::Once { key: key(number).verifying_key().to_bytes(), entry: Digest::of(entry) };
+        Request { author, ..of_client(number, expiry, entry) }
+    }
+
+    /// The changes include the one that makes its expiry a sequence.
+    #[test]
+    fn an_expiring_request_is_invalid_after_any_change() {
+        let request = expiring(77, 9, b"mine");
+        let sealed = request.seal(&key(77), &keyring());
+        assert_eq!(Request::open(&sealed, &keyring()), Some(request));
+        for at in 0..sealed.len() {
+            let mut changed = sealed.to_vec();
+            changed[at] ^= 1;
+            assert_eq!(Request::open(&changed.into(), &keyring()), None, "byte {at}");
+        }
     }
 
     /// A request is invalid after any change, or if it is signed by another node.

@@ -24,6 +24,9 @@ pub enum Stale {
     /// It is 0, or too far below the highest serial, and therefore counts as executed.
     #[error("the sequence is 0, or {SERIAL_WINDOW} or more below the client's highest")]
     Old,
+    /// It is an expiry that has passed.
+    #[error("the entry has expired, and was not appended; sign it again with a later expiry")]
+    Expired,
 }
 
 impl Serials {

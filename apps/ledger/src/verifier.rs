@@ -3,7 +3,8 @@
 //! It verifies more than a node does at startup: that every decision has a valid certificate and follows the
 //! previous one, that every request is signed by its author, and that the resulting state, including the head
 //! of the hash chain, is the one that a quorum has signed at each checkpoint. A state that was fetched from
-//! another node replaces missing blocks. Its certificate is verified, and the missing blocks are counted.
+//! another node replaces missing blocks. Its certificate is verified, and the missing blocks are counted. The
+//! same goes for the summary of pruned blocks.
 
 use alloc::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use crypto::{Digest, Keyring};
 use crate::archive::Archived;
 use crate::decision::{Decision, DecisionError};
 use crate::machine::Ledger;
+use crate::pruning::Pruned;
 
 /// Number of checkpoint states kept until their certificates follow. There are two checkpoints in a window.
 const STATES_REMEMBERED: usize = 8;
@@ -43,6 +45,9 @@ pub enum Flaw {
     /// The state differs from the one that a quorum has signed.
     #[error("the state there is not the one that a quorum has signed")]
     State,
+    /// The summary of the pruned blocks is invalid.
+    #[error("no quorum has signed the summary of the pruned blocks")]
+    Pruning,
 }
 
 /// The first block that does not verify.
@@ -60,6 +65,7 @@ pub struct Fault {
 /// Verifies the records of an entry log, one after the other.
 #[derive(Clone, Debug)]
 pub struct Verifier {
+    founders: Keyring,
     ledger: Ledger,
     states: BTreeMap<Sequence, Digest>,
     checkpoints: u64,
@@ -69,9 +75,9 @@ pub struct Verifier {
 impl Verifier {
     /// A verifier for the ledger of these founders, before its first record.
     pub fn new(keyring: Keyring) -> Verifier {
-        let ledger = Ledger::new(keyring);
+        let ledger = Ledger::new(keyring.clone());
         let states = BTreeMap::new();
-        Verifier { ledger, states, checkpoints: 0, absent: 0 }
+        Verifier { founders: keyring, ledger, states, checkpoints: 0, absent: 0 }
     }
 
     /// The verified part of the ledger.
@@ -106,7 +112,19 @@ impl Verifier {
             Archived::Checkpoint(proof) => self.take_checkpoint(&proof),
             Archived::State { certificate, state } => self.take_state(&certificate, &state),
             Archived::Void(_) => Ok(()),
+            Archived::Pruned(pruned) => self.take_pruned(&pruned),
         }
+    }
+
+    /// It can only come first.
+    fn take_pruned(&mut self, pruned: &Pruned) -> Result<(), Fault> {
+        let block = Sequence(pruned.prefix.block);
+        if self.ledger.applied().0 > 0 {
+            return Err(self.fault(block, Flaw::Order));
+        }
+        self.ledger =
+            pruned.open(&self.founders).ok_or_else(|| self.fault(block, Flaw::Pruning))?;
+        Ok(())
     }
 
     fn take_decision(&mut self, decision: &Decision, is_clean: bool) -> Result<(), Fault> {

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use kv::Reply;
 use service::{Capability, Definition, Request, Response, ShellCommand, parse};
 use shell::{Command, CommandTable, Report};
+use telemetry::MachineReport;
 use traffic::views::{FlowOrder, Interrupts};
 
 use crate::reports;
 use crate::reports::memory;
 use crate::services::{Admitted, SERVICES};
-use crate::statistics::MachineReport;
 use crate::view::View;
 
 /// A shell command.

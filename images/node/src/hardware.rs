@@ -152,6 +152,7 @@ impl Hardware {
                 shards: self.sharding.as_ref().map_or(0, |it| it.layout.workers),
                 sandboxes: self.sandboxes,
                 compile: settings.compile,
+                witnesses: &settings.witnesses,
                 tracing: &settings.tracing,
                 outside: settings.outside.map(|it| it.address.into()),
                 resolvers: &settings.resolvers,

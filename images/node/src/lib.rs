@@ -57,6 +57,6 @@ pub use settings::{
     Access, CHANGEABLE, DNS_PORT, ETCD_PORT, HTTP_PORT, Network, Outside, RESP_PORT, Reads,
     Settings, SettingsError, Urls, image_has_setting, settings_marker,
 };
-pub use statistics::MachineReport;
+pub use telemetry::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};
 pub use traffic::NicReport;

@@ -16,14 +16,13 @@ use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
 use telemetry::Shortages;
-use telemetry::{LogBuffer, Probe};
+use telemetry::{LogBuffer, MachineReport, Probe};
 use traffic::Traffic;
 
 use crate::clients::Clients;
 use crate::output::Output;
 use crate::services::Services;
 use crate::state::{CommandObserver, SecurityMachine, State};
-use crate::statistics::MachineReport;
 use crate::workers::Workers;
 
 mod administration;

@@ -47,12 +47,12 @@ pub(crate) struct Admitted {
 pub(crate) const VERSION: u32 = {
     assert!(mesh_service::VERSION >= replica::members::VERSION);
     assert!(containers_service::VERSION >= mesh_service::VERSION);
-    assert!(containers_service::VERSION >= ledger_service::VERSION);
     assert!(replica::ENCRYPTION_VERSION >= containers_service::VERSION);
     assert!(kv::machine::TYPES_VERSION >= replica::ENCRYPTION_VERSION);
     assert!(security::CERTIFICATES_VERSION >= kv::machine::TYPES_VERSION);
     assert!(security::CERTIFICATES_VERSION >= containers_service::POOLS_VERSION);
     assert!(kv::machine::APPLICATIONS_VERSION >= security::CERTIFICATES_VERSION);
+    assert!(kv::machine::APPLICATIONS_VERSION >= ledger_service::EXPIRY_VERSION);
     let (mut newest, mut service) = (kv::machine::APPLICATIONS_VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine

@@ -69,6 +69,8 @@ pub struct Settings {
     pub shards: usize,
     /// Whether the node compiles the programs of containers to machine code.
     pub compile: Compile,
+    /// Who cosigns the checkpoints of the ledger.
+    pub witnesses: String,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.

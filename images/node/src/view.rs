@@ -13,14 +13,14 @@ use replica::health::Health;
 use replica::members::Members;
 use replica::{SnapshotCounts, Snapshots};
 use store::Store;
-use telemetry::LogBuffer;
 use telemetry::Shortages;
+use telemetry::{LogBuffer, MachineReport};
 use traffic::Traffic;
 
 use crate::memory::MemoryPlan;
 use crate::services::Services;
 use crate::settings::Settings;
-use crate::statistics::{ClientCounts, MachineReport};
+use crate::statistics::ClientCounts;
 use crate::workers::Workers;
 
 /// A view of the node's state for reports.

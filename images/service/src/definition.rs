@@ -53,6 +53,8 @@ pub struct Definition {
     pub locate_volumes: fn(&mut DiskLayout<'_>),
     /// Checks the node's resources and labels. The error says what is wrong with the labels.
     pub check_offer: fn(&Offer) -> Result<(), &'static str>,
+    /// Checks the setting `coterie.witnesses`. The error is its syntax.
+    pub check_witnesses: fn(&str) -> Result<(), &'static str>,
 }
 
 impl Definition {
@@ -82,6 +84,7 @@ impl Definition {
             volumes: &[],
             locate_volumes: |_| (),
             check_offer: |_| Ok(()),
+            check_witnesses: |_| Ok(()),
         }
     }
 

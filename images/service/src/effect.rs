@@ -39,8 +39,10 @@ pub enum Effect {
     /// says what happens, and what to do. It is logged now and then, and is a warning in the node's health
     /// for a minute.
     Exhausted(&'static str, Cow<'static, str>),
-    /// Like [`Effect::Exhausted`], for a shortage that lasts until the node restarts.
+    /// Like [`Effect::Exhausted`], for a shortage that lasts until [`Effect::Relieved`].
     Warn(&'static str, Cow<'static, str>),
+    /// The shortage with this name is over.
+    Relieved(&'static str),
     /// Write a line to the node's log.
     Log(log::Level, String),
 
@@ -84,6 +86,7 @@ impl Effect {
             | Effect::Call(..)
             | Effect::Exhausted(..)
             | Effect::Warn(..)
+            | Effect::Relieved(_)
             | Effect::Log(..) => None,
             Effect::Disk(_) => Some(Capability::Disk),
             Effect::Machine(_) => Some(Capability::Machine),

@@ -74,6 +74,8 @@ pub enum ErrorCode {
     TooLarge,
     /// This node does not offer it; another one may.
     Absent,
+    /// It has existed, and was removed for good.
+    Gone,
     /// The request contradicts the current state.
     Conflict,
     /// The request was executed before.
@@ -104,6 +106,7 @@ impl ErrorCode {
             | ErrorCode::Conflict
             | ErrorCode::Precondition => "ERR",
             ErrorCode::Forbidden => "NOPERM",
+            ErrorCode::Gone => "GONE",
             ErrorCode::Repeated => "REPEATED",
             ErrorCode::Busy => "TRYAGAIN",
             ErrorCode::Unavailable => "CLUSTERDOWN",
@@ -120,6 +123,7 @@ impl ErrorCode {
             ErrorCode::Forbidden => 403,
             ErrorCode::Absent => 404,
             ErrorCode::Conflict | ErrorCode::Repeated => 409,
+            ErrorCode::Gone => 410,
             ErrorCode::Precondition => 412,
             ErrorCode::TooLarge => 413,
             ErrorCode::Busy | ErrorCode::Unavailable | ErrorCode::Unknown => 503,

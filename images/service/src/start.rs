@@ -33,6 +33,8 @@ pub struct Start<'a> {
     pub sandboxes: Option<&'static dyn sandbox::Sandboxes>,
     /// Whether those may be used for containers.
     pub compile: crate::Compile,
+    /// The setting `coterie.witnesses`, which the ledger has checked.
+    pub witnesses: &'a str,
     /// The node's settings for sampling and export.
     pub tracing: &'a Tracing,
     /// The node's address on the clients' network, if it has one.

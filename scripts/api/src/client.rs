@@ -70,7 +70,12 @@ pub fn raft_status(cluster: &dyn Cluster, node: u16) -> anyhow::Result<Value> {
     page(cluster, node, "/v1/raft/status")
 }
 
-/// Asks a node which entries of the ledger its disk has.
+/// Asks a node which entries of the ledger its disk has. Pruned ones count, because no disk needs them.
 pub fn stored_entries(cluster: &dyn Cluster, node: u16) -> Option<StoredEntries> {
-    StoredEntries::parse(page(cluster, node, "/v1/ledger").ok()?["stored"].as_str()?)
+    let status = page(cluster, node, "/v1/ledger").ok()?;
+    let mut stored = StoredEntries::parse(status["stored"].as_str()?)?;
+    stored
+        .ranges
+        .extend(status["pruned"].as_u64().filter(|it| *it > 0).map(|it| 1..it.saturating_add(1)));
+    Some(stored)
 }

@@ -32,7 +32,7 @@ pub struct Audit {
     pub owner: Option<(NodeId, ClusterId)>,
     /// The verified part of the chain.
     pub chain: Verified,
-    /// The positions of the verified entries that the disk contains.
+    /// The positions of the verified entries that the disk contains, or has pruned.
     pub stored: Vec<Range<u64>>,
     /// The verified changes of the replicas.
     pub epochs: Vec<std::sync::Arc<ledger::Epoch>>,
@@ -49,6 +49,11 @@ pub struct Audit {
 }
 
 impl Audit {
+    /// The number of entries that are only in an archive.
+    pub fn pruned(&self) -> u64 {
+        self.summary.as_ref().map_or(0, |summary| summary.pruned)
+    }
+
     /// Takes over the state of a chain that has verified `records` records.
     fn update(&mut self, chain: &Chain, records: u64) {
         let verifier = chain.verifier();
@@ -308,7 +313,7 @@ fn verify_record(
     let taken = chain.take(record.kind, &record.payload);
     taken.map_err(|fault| Flaw::of_record(fault, record.index))?;
     let end = chain.verifier().ledger().length() + 1;
-    // A state stands for entries that it does not contain.
+    // A state stands for entries that it does not contain. Pruned ones count, because no disk needs them.
     if chain.verifier().absent() == absent && first < end {
         let before = stored.pop_if(|last| last.end == first);
         stored.push(before.map_or(first, |last| last.start)..end);

@@ -43,6 +43,7 @@ pub struct Chain {
     pub(crate) epochs: Vec<Arc<Epoch>>,
     previous: Option<Link>,
     gaps: Vec<[u64; 2]>,
+    pruned: u64,
     /// The position of the entry that is looked for, and its proof.
     wanted: Option<u64>,
     proof: Option<String>,
@@ -54,7 +55,16 @@ impl Chain {
         let verifier = Verifier::new(keys.keyring.clone());
         let keys = keys.clone();
         let gaps = Vec::new();
-        Chain { keys, verifier, epochs: Vec::new(), previous: None, gaps, wanted, proof: None }
+        Chain {
+            keys,
+            verifier,
+            epochs: Vec::new(),
+            previous: None,
+            gaps,
+            pruned: 0,
+            wanted,
+            proof: None,
+        }
     }
 
     /// Verifies the file of a ledger that has ended.
@@ -94,6 +104,10 @@ impl Chain {
                 }
             }
             Ok(Archived::State { .. }) if after > length => self.gaps.push([length + 1, after]),
+            Ok(Archived::Pruned(pruned)) => {
+                self.pruned = after;
+                self.epochs = pruned.prefix.past_epochs().to_vec();
+            }
             _ => {}
         }
         Ok(())
@@ -120,7 +134,7 @@ impl Chain {
         };
         let previous = self.previous.clone();
         let gaps = self.gaps.clone();
-        LedgerSummary { end, members: self.keys.members(), previous, gaps }
+        LedgerSummary { end, members: self.keys.members(), previous, gaps, pruned: self.pruned }
     }
 }
 

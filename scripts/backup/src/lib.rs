@@ -1,4 +1,4 @@
-//! Backups of a cluster, new clusters from them, and audits of ledgers.
+//! Backups of a cluster, new clusters from them, and audits and archives of ledgers.
 //! `docs/operate/backup.md` describes the file of a backup.
 //!
 //! ```text
@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod archive;
+mod archiving;
 pub mod audit;
 mod chain;
 mod collector;
@@ -34,6 +35,7 @@ mod state;
 mod tests;
 
 pub use archive::{ARCHIVE_MAGIC, Records};
+pub use archiving::{ArchiveProver, ArchiveWriter, Cut, verify_archive};
 pub use chain::Chain;
 pub use collector::{Collector, Origin};
 pub use container::FILE_MAGIC;

@@ -92,6 +92,9 @@ pub struct LedgerSummary {
     /// The first and the last position of each run of entries that are absent. A state that a quorum has
     /// signed continues the chain behind them.
     pub gaps: Vec<[u64; 2]>,
+    /// The entries up to this position are only in the owner's archive.
+    #[serde(default)]
+    pub pruned: u64,
 }
 
 impl LedgerSummary {

@@ -8,7 +8,7 @@ use base::limits::BFT_CHECKPOINT_EVERY;
 use bft::{PhaseState, QuorumCertificate};
 use bytes::Bytes;
 use crypto::{Digest, Keyring};
-use ledger::{Archived, Change, quorums};
+use ledger::{Archived, Change, Pruned, quorums};
 
 use crate::archive::{ARCHIVE_MAGIC, write_record};
 use crate::chain::Chain;
@@ -80,6 +80,8 @@ pub(crate) struct Merger {
     records: BTreeMap<Place, Certified>,
     /// Records that may be of a group which is not known yet.
     deferred: Vec<Spooled>,
+    /// The last block that any disk has pruned, and what replaces the blocks up to it.
+    pruned: Option<(u64, Certified)>,
 }
 
 /// The records that form a chain.
@@ -102,6 +104,7 @@ impl Merger {
             keys,
             records: BTreeMap::new(),
             deferred: Vec::new(),
+            pruned: None,
         }
     }
 
@@ -129,6 +132,9 @@ impl Merger {
             Archived::State { certificate, .. } => (certificate.sequence.0, Rank::State),
             Archived::Checkpoint(certificate) => (certificate.sequence.0, Rank::Checkpoint),
             Archived::Void(_) => return Ok(()),
+            Archived::Pruned(pruned) => {
+                return self.add_pruned(pruned, Spooled { kind, span: spool.put(payload)? }, spool);
+            }
         };
         let is_known = |group: usize| self.records.contains_key(&Place { number, rank, group });
         let is_its =
@@ -149,13 +155,39 @@ impl Merger {
             }
             _ => None,
         };
-        let index = |keyring: &Keyring| {
-            self.groups.iter().position(|it| it == keyring).unwrap_or(self.groups.len())
-        };
-        let next_group = change.as_ref().map_or(group, |(keyring, _)| index(keyring));
+        let next_group = change.as_ref().map_or(group, |(keyring, _)| self.index_of(keyring));
         let record = Spooled { kind, span: spool.put(payload)? };
         self.records.insert(Place { number, rank, group }, Certified { record, next_group });
-        if let Some((keyring, _)) = change.filter(|_| next_group == self.groups.len()) {
+        change.map_or(Ok(()), |(keyring, _)| self.add_group(keyring, spool))
+    }
+
+    fn add_pruned<S: Read + Write + Seek>(
+        &mut self,
+        pruned: &Pruned,
+        record: Spooled,
+        spool: &mut Spool<S>,
+    ) -> io::Result<()> {
+        let block = pruned.prefix.block;
+        let is_later = self.pruned.as_ref().is_none_or(|(known, _)| *known < block);
+        let Some(ledger) = pruned.open(&self.keys.keyring).filter(|_| is_later) else {
+            return Ok(());
+        };
+        self.pruned =
+            Some((block, Certified { record, next_group: self.index_of(ledger.keyring()) }));
+        self.add_group(ledger.keyring().clone(), spool)
+    }
+
+    /// The index that a group has, or will get.
+    fn index_of(&self, keyring: &Keyring) -> usize {
+        self.groups.iter().position(|it| it == keyring).unwrap_or(self.groups.len())
+    }
+
+    fn add_group<S: Read + Write + Seek>(
+        &mut self,
+        keyring: Keyring,
+        spool: &mut Spool<S>,
+    ) -> io::Result<()> {
+        if !self.groups.contains(&keyring) {
             self.groups.push(keyring);
             for Spooled { kind, span } in std::mem::take(&mut self.deferred) {
                 self.add(kind, &spool.get(span)?, spool)?;
@@ -173,7 +205,7 @@ impl Merger {
         match archived {
             Archived::Decision { decision, .. } => decision.verify(keyring).is_ok(),
             Archived::Checkpoint(certificate) => is_checkpoint(certificate),
-            Archived::Void(_) => false,
+            Archived::Void(_) | Archived::Pruned(_) => false,
             Archived::State { certificate, state } => {
                 certificate.digest == Digest::of(state) && is_checkpoint(certificate)
             }
@@ -183,7 +215,12 @@ impl Merger {
     /// The longest chain. It uses a state only where a decision is missing.
     pub(crate) fn select(&self) -> Selection {
         let mut chosen = Selection::default();
-        for (&Place { number, rank, group }, certified) in &self.records {
+        if let Some((block, Certified { record, next_group })) = &self.pruned {
+            let (records, group) = (vec![*record], *next_group);
+            chosen = Selection { records, group, last: *block, gaps: Vec::new(), decided: *block };
+        }
+        let first = Place { number: chosen.last + 1, rank: Rank::Decision, group: 0 };
+        for (&Place { number, rank, group }, certified) in self.records.range(first..) {
             // What a group has decided after its change is void.
             if self.groups[group].epoch() < self.groups[chosen.group].epoch() {
                 continue;

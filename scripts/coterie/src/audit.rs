@@ -19,8 +19,8 @@ const NOT_STARTED: u8 = 2;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The disk of a stopped machine, such as ~/.local/state/coterie/NAME/node-1/disk.img, or an old ledger
-    /// of a restored cluster, such as NAME/ledgers/1/entries; it is not changed
+    /// The disk of a stopped machine, such as ~/.local/state/coterie/NAME/node-1/disk.img, an archive, or an
+    /// old ledger of a restored cluster, such as NAME/ledgers/1/entries; it is not changed
     #[arg(value_name = "DISK-IMAGE")]
     image: PathBuf,
     /// The public keys of the members, such as NAME/keys/public or NAME/ledgers/1/public
@@ -60,6 +60,11 @@ fn print_entry(audit: &Audit, position: u64) -> anyhow::Result<ExitCode> {
     let entries = audit.chain.entries;
     match (&audit.proof, &audit.flaw) {
         (Some(proof), _) => writeln!(std::io::stdout(), "{proof}")?,
+        (None, _) if (1..=audit.pruned()).contains(&position) => {
+            anyhow::bail!(
+                "entry {position} is not here: it is pruned, so look in an earlier archive"
+            )
+        }
         (None, _) if (1..=entries).contains(&position) => {
             anyhow::bail!("entry {position} is not here: a verified state replaces its block")
         }

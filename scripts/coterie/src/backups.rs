@@ -8,11 +8,11 @@ use hostkit::program::UsageError;
 use hostkit::state_dir::StateDir;
 use launcher::creation::Options;
 use launcher::creation::config::UpArguments;
-use operations::Target;
 use operations::backups::{
     Consent, IfIncomplete, Protection, Recover, Source, back_up, recover, restore,
     restore_in_place, verify,
 };
+use operations::{Target, ledger};
 
 use crate::{audit, import};
 
@@ -84,6 +84,14 @@ pub(crate) enum Command {
     /// Exit status: 0 if everything is valid, 1 if not or if the entry is not there, 2 if the command line is
     /// wrong or a file cannot be read.
     Audit(audit::Options),
+    /// Copy the ledger into a verified file, and on request free its space on the nodes
+    ///
+    /// Each run writes the entries that the nodes still store to one file in DIR, which 'audit' can verify on
+    /// its own. With --prune, a quorum of the replicas then deletes them, except for the latest. The files
+    /// are then the only copy of those entries: backups do not contain them.
+    Archive(ledger::Archive),
+    /// Print the compact proof of a ledger entry against the current head, even if the entry is pruned
+    Prove(ledger::Prove),
 }
 
 #[derive(Debug, clap::Args)]
@@ -113,7 +121,7 @@ impl Command {
         match self {
             Self::Backup { file, .. } | Self::Restore { file, .. } => !file.verify,
             Self::Recover(arguments) => arguments.needs_cluster(),
-            Self::Import(_) => true,
+            Self::Import(_) | Self::Archive(_) | Self::Prove(_) => true,
             Self::Audit(_) => false,
         }
     }
@@ -152,6 +160,8 @@ impl Command {
             }
             Self::Recover(arguments) => recover(state, target, arguments)?,
             Self::Import(options) => return import::run(&target?, &options),
+            Self::Archive(arguments) => ledger::archive(&target?, &arguments)?,
+            Self::Prove(arguments) => ledger::prove(&target?, &arguments)?,
             Self::Audit(options) => return audit::run(state, &options),
         }
         Ok(ExitCode::SUCCESS)

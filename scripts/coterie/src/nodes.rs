@@ -30,7 +30,7 @@ pub(crate) enum Command {
     ///
     /// The nodes restart one by one, and keep the change on their disks. A node that is cut off by a change
     /// goes back by itself. The names are hosts, network, dns, mtu, labels, region, zone, resources, trace,
-    /// otlp, otlp_encoding, otlp_compression, urls, etcd_urls, etcd_version and compile.
+    /// otlp, otlp_encoding, otlp_compression, urls, etcd_urls, etcd_version, compile and witnesses.
     Settings {
         /// list (default); set; or unset, to return to the hypervisor's value
         action: Option<SettingsAction>,

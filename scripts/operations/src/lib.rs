@@ -10,7 +10,7 @@ pub mod diagnosis;
 pub mod down;
 pub mod drain;
 pub mod host_ports;
-mod ledger;
+pub mod ledger;
 mod links;
 pub mod members;
 pub mod overview;

@@ -8,7 +8,7 @@ use crate::figures::Figures;
 use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, collections, compare, conditions, console, containers, core,
-    counts, defaults, etcd, hosts, instructions, machines, mesh, migrate, native, overload,
+    counts, defaults, etcd, hosts, instructions, lookup, machines, mesh, migrate, native, overload,
     package, raft, sched, security, setting, sim, sizes, soak, speed, tracing, upgrade, wasm,
 };
 
@@ -54,6 +54,7 @@ impl Benchmark {
             "raft" => (Clusters, raft::measure),
             "etcd" => (Clusters, etcd::measure),
             "bft" => (Clusters, bft::measure),
+            "lookup" => (Clusters, lookup::measure),
             "sizes" => (Clusters, sizes::measure),
             "upgrade" => (Clusters, upgrade::measure),
             "hosts" => (Clusters, hosts::measure),

@@ -20,6 +20,7 @@ mod figures;
 mod hosts;
 mod instructions;
 mod load;
+mod lookup;
 mod machines;
 mod mesh;
 mod meter;

@@ -230,6 +230,7 @@ impl Machine {
             processors_max: base::limits::PROCESSORS_MAX,
             shards: 1,
             compile: node::Compile::Auto,
+            witnesses: String::new(),
             mtu: Settings::MTU_MAX,
             network: None,
             admission_timeout: self.tuning.admission_timeout,

@@ -53,6 +53,24 @@ def append_signed(entry):
     return f"?client={client}&sequence=7"
 
 
+def append_expiring(entry, members):
+    """Signs with a new key, and verifies both kinds of proofs."""
+    key, expiry = Ed25519PrivateKey.generate(), ask("")["next_expiry"]
+    client = key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex()
+
+    def headers(expiry):
+        statement = b"cot-led\1" + group_of(KEYS, None, 0).digest + struct.pack("<BQQ", 6, 0, expiry)
+        signature = key.sign(statement + sha256(entry).digest()).hex()
+        return {"Coterie-Client": client, "Coterie-Expiry": str(expiry), "Coterie-Signature": signature}
+
+    assert (receipt := ask("", 200, entry, headers(expiry))) == ask("", 200, entry, headers(expiry))
+    assert b"has expired" in ask("", 409, entry, headers(0))
+    assert b"too far ahead" in ask("", 400, entry, headers(2**64 - 1))
+    assert b"either" in ask("", 400, entry, headers(expiry) | {"Coterie-Sequence": "1"})
+    assert verify_certificate.verify(ask(f"/{receipt['seq']}"), KEYS, members)["author"] == f"client {client}"
+    refuses_any_change(ask(f"?from={receipt['seq']}&limit=1"), lambda it: verify(it, KEYS, members))
+
+
 def refuses_any_change(document, check):
     check(document)
     for *path, last in leaves(document):
@@ -71,6 +89,7 @@ def refuses_any_change(document, check):
 def main():
     append_signed(b"an auditor was here")
     members, position = ask("/members"), 1
+    append_expiring(b"and will not come back", members)
     while (page := ask(f"?from={position}&limit=1000"))["entries"]:
         assert verify(page, KEYS, members)[0]["seq"] == position
         verify_certificate.verify(ask(f"/{position}"), KEYS, members)

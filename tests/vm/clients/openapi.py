@@ -82,7 +82,8 @@ class Cluster:
 
     def check(self, method, target, status, kind, value):
         url = urlsplit(target)
-        matches = [p for p in self.paths if re.fullmatch(re.sub("{.*?}", "[^/]+", p), url.path)]
+        patterns = {p: re.sub("{.*?}", "[^/]+", p.replace("{key}", ".+")) for p in self.paths}
+        matches = [p for p, pattern in patterns.items() if re.fullmatch(pattern, url.path)]
         path = min(matches, key=lambda path: path.count("{"))
         operation = self.paths[path][method]
         names = {parameter["name"] for parameter in operation.get("parameters", [])}
@@ -120,7 +121,10 @@ def store_and_ledger(cluster):
     cluster.ask("post", "/v1/ledger", "an entry")
     cluster.get("/v1/ledger/1")
     cluster.get("/v1/ledger?from=1&limit=5&wait=1")
+    cluster.get("/v1/ledger?since=0")
     cluster.get("/v1/ledger/consistency?from=1")
+    cluster.ask("post", f"/v1/machine/ledger/prune?block=1&head={0:064}", "the vault")
+    cluster.get("/v1/ledger/tlog/tile/0/000.p/1")
     cluster.ask("post", "/v1/ledger/verify")
     cluster.get("/v1/ledger/verify", until=lambda report: report["state"] == "verified")
 

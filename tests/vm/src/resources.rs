@@ -79,6 +79,12 @@ pub const STORE_CLIENTS: Resource = files(&[
 pub const CAMPAIGN: Resource = Resource { build: &["tests/vm/clients/run campaign"], files: &[] };
 pub const MESH_CLIENTS: Resource = files(&[":(glob)tests/vm/clients/*", "tests/vm/clients/mesh"]);
 pub const TELEMETRY: Resource = files(&["tests/vm/clients/run", "tests/vm/clients/telemetry"]);
+pub const TLOG: Resource = Resource {
+    build: &[
+        "scripts/toolchains/run go-mod build -o target/clients/tlog tests/vm/clients/tlog/main.go",
+    ],
+    files: &["target/clients/tlog"],
+};
 pub const OPENAPI: Resource = files(&["tests/vm/clients/openapi.py", "docs/openapi.yaml"]);
 pub const BROWSER: Resource = files(&["tests/console"]);
 pub const HOSTS: Resource = files(&["tests/vm/hosts"]);

@@ -158,6 +158,15 @@ impl SigningKey {
         self.sign_message(&statement.to_bytes())
     }
 
+    /// Signs a message that no [`Statement`] can equal, so a replica's key may do this.
+    ///
+    /// # Panics
+    /// If the message is not longer than a statement.
+    pub fn sign_long(&self, message: &[u8]) -> Signature {
+        assert!(message.len() > Statement::BYTES, "the message could be a statement");
+        self.sign_message(message)
+    }
+
     /// Signs any message. The key must have no other use, and in particular be no replica's.
     pub fn sign_message(&self, message: &[u8]) -> Signature {
         Signature(self.0.sign(message).to_bytes())

@@ -14,7 +14,7 @@
 //!   RFC 8032.
 //! - **The signed message** of a replica is always a [`Statement`]: protocol, cluster, epoch, members, phase,
 //!   view, sequence number and digest, in a format of fixed length. So no signature can be reused with
-//!   another meaning.
+//!   another meaning. The only exception is the checkpoint of a transparency log, which is longer.
 //!
 //! # Why there is no batch verification
 //!

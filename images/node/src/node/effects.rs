@@ -47,6 +47,7 @@ impl Node {
             Effect::Warn(resource, text) => {
                 self.shortages.begin(service.name, resource, text, &mut self.log, now)
             }
+            Effect::Relieved(resource) => self.shortages.end(resource, now),
             Effect::Log(level, text) => {
                 log::log!(logger: self.log.at(now), target: service.name, level, "{text}")
             }

@@ -16,7 +16,7 @@ use sessions::{Config, Coordinator, Timekeeper};
 use shell::Console;
 use store::Store;
 use telemetry::Shortages;
-use telemetry::{LogBuffer, Probe};
+use telemetry::{LogBuffer, MachineReport, Probe};
 use traffic::Traffic;
 
 use super::sharding::Sharded;
@@ -32,7 +32,6 @@ use crate::memory::MemoryPlan;
 use crate::services::{self, SERVICES, VERSION};
 use crate::settings::Settings;
 use crate::state::{CommandObserver, SecurityMachine, Serving, State, Validator};
-use crate::statistics::MachineReport;
 use crate::workers::Workers;
 
 /// Error message for lease reads on a machine without a continuous clock.

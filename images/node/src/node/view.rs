@@ -4,11 +4,12 @@ use base::{Duration, Instant};
 use kv::service::{self, InfoFacts};
 use pool::Pool;
 use raft::RaftState;
+use telemetry::MachineReport;
 
 use super::Node;
 use crate::memory::MemoryPlan;
 use crate::settings::{RESP_PORT, Settings};
-use crate::statistics::{ClientCounts, MachineReport};
+use crate::statistics::ClientCounts;
 use crate::view::View;
 
 /// Maximum age of the data in `INFO` replies.

@@ -5,7 +5,7 @@
 static LIST: &str = "coterie-settings: id cluster peers join format outside disk reads clock services path \
     mtu ring snapshot admission_ms upgrade wall_ms trace otlp otlp_encoding otlp_compression region zone \
     resources labels http token_sha256 urls dns network boot links secure etcd_urls founding hosts \
-    processors shards etcd_version compile ;";
+    processors shards etcd_version compile witnesses ;";
 
 /// Whether this image has a setting, such as `coterie.id`.
 pub(super) fn is_known(key: &str) -> bool {

@@ -9,7 +9,7 @@ use super::Settings;
 /// The names of these settings, without `coterie.`. The others say who the node is, who may use it, and what
 /// it may do to its disk.
 pub const CHANGEABLE: &str = "hosts network dns mtu labels region zone resources \
-    trace otlp otlp_encoding otlp_compression urls etcd_urls etcd_version compile";
+    trace otlp otlp_encoding otlp_compression urls etcd_urls etcd_version compile witnesses";
 
 impl Settings {
     /// Parses the `given` layers of settings, with the overrides in `words` above them.

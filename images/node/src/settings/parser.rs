@@ -1,5 +1,6 @@
 //! Parses the kernel command line, and user data.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use core::num::NonZeroU64;
@@ -100,6 +101,7 @@ impl Settings {
             processors_max: limits::PROCESSORS_MAX,
             shards: 1,
             compile: Compile::Auto,
+            witnesses: String::new(),
             mtu: Settings::MTU_MAX,
             network: None,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
@@ -192,6 +194,10 @@ impl Settings {
             "coterie.otlp_compression" => {
                 let is_gzip = is_first("gzip or none")?;
                 tracing.compression = if is_gzip { Compression::Gzip } else { Compression::None };
+            }
+            "coterie.witnesses" => {
+                SERVICES.iter().try_for_each(|service| (service.check_witnesses)(value))?;
+                self.witnesses = value.into();
             }
             "coterie.region" => self.region = Some(parse(value, NAME)?),
             "coterie.zone" => self.zone = Some(parse(value, NAME)?),

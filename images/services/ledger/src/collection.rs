@@ -1,4 +1,4 @@
-//! Collects the signatures of a quorum on a tree head or a change.
+//! Collects the signatures of a quorum on one statement.
 
 use base::{Instant, NodeId};
 use crypto::{Digest, Keyring, Signature, SigningKey, Statement};
@@ -56,7 +56,9 @@ impl LedgerService {
         let Some((replica, slot)) = self.replica.as_mut().zip(self.keyring.slot(from)) else {
             return;
         };
-        let open = [replica.certifier.collection(), self.membership.collection()];
+        let consent = replica.consenting.as_mut().map(|it| &mut it.collection);
+        let pruning = replica.survey.as_mut().and_then(|it| it.collection());
+        let open = [replica.certifier.collection(), self.membership.collection(), consent, pruning];
         let Some(collection) = open.into_iter().flatten().find(|it| it.statement.digest == digest)
         else {
             return;
@@ -74,6 +76,8 @@ impl LedgerService {
         if collection.is_complete(&self.keyring) {
             replica.certifier.wake(now);
             self.membership.wake(now);
+            replica.consenting.iter_mut().for_each(|it| it.due = now);
+            replica.survey.iter_mut().for_each(|it| it.due = now);
         }
     }
 }

@@ -11,7 +11,7 @@ use base::{NodeId, limits};
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
 use crypto::{Digest, SIGNATURE_BYTES};
-use ledger::{Author, Decision, Endorsement, Epoch, Leaves, Request, Tree, chain, leaf};
+use ledger::{Author, Decision, Endorsement, Epoch, Executed, Leaves, Request, Tree, chain, leaf};
 use service::{RequestId, Response};
 
 use crate::certifying::Certificate;
@@ -22,7 +22,7 @@ use crate::positions::Run;
 pub(crate) struct Entry {
     pub(crate) position: u64,
     pub(crate) head: Digest,
-    time_ms: Option<u64>,
+    pub(crate) time_ms: Option<u64>,
     author: Author,
     serial: u64,
     signature: Bytes,
@@ -56,9 +56,10 @@ impl Entry {
         let author = match self.author {
             _ if !with_content => return format!("{{{leaf}}}"),
             Author::Gateway(node) => format!(r#""gateway":{node}"#),
-            Author::Client(key) => {
+            Author::Client(key) | Author::Once { key, .. } => {
+                let nonce = if self.author == Author::Client(key) { "sequence" } else { "expiry" };
                 let (key, signature) = (hex::encode(key), hex::encode(&self.signature));
-                format!(r#""client":"{key}","sequence":{serial},"signature":"{signature}""#)
+                format!(r#""client":"{key}","{nonce}":{serial},"signature":"{signature}""#)
             }
         };
         format!(r#"{{{leaf},{author},"entry_base64":"{}"}}"#, Base64::encode_string(&self.content))
@@ -91,12 +92,14 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Begins a proof. The positions are in ascending order, and within the certificate.
+    /// Begins a proof. The positions are in ascending order, and within the certificate. They follow the
+    /// `pruned` entries, which end with `head`.
     pub(crate) fn new(
         id: RequestId,
         shown: Shown,
         [first, last]: [u64; 2],
         certificate: Arc<Certificate>,
+        (pruned, head): (u64, Digest),
     ) -> Draft {
         Draft {
             id,
@@ -104,8 +107,8 @@ impl Draft {
             shown,
             first,
             last,
-            taken: 0,
-            previous: Digest::default(),
+            taken: pruned,
+            previous: head,
             leaves: Leaves::default(),
             text: String::new(),
         }
@@ -168,6 +171,15 @@ impl Draft {
             format!(r#"{{{shown},"hashes":[{hashes}],"certificate":{{{signed}}}}}"#).into(),
         ))
     }
+}
+
+/// The element of `entries` in a compact proof, for a position of a request that this decision has executed.
+pub fn compact_entry(decision: &Decision, request: &Executed, position: u64) -> Option<String> {
+    let Executed { first, index, previous, .. } = *request;
+    let run =
+        Run { first, end: first + request.heads.len() as u64, block: decision.number(), index };
+    let entries = Entry::all_of(run, previous, decision)?;
+    entries.iter().find(|entry| entry.position == position).map(|entry| entry.to_json(true))
 }
 
 /// The page from a position beyond the head.

@@ -10,7 +10,7 @@ use bft::{
 };
 use bytes::Bytes;
 use crypto::Digest;
-use ledger::{Archived, Author, Decision, Exchange, Ledger};
+use ledger::{Archived, Author, Decision, Exchange, Ledger, PruneRequest};
 use log::Level;
 use service::{Delivery, Effect, ErrorCode, Response};
 use telemetry::Step;
@@ -25,7 +25,7 @@ use super::storage::{PendingCheckpoint, PendingPersist};
 use super::{Damage, LedgerService, Participant};
 
 /// Reply for in-flight entries when this replica's state was replaced by that of another one.
-const UNKNOWN_OUTCOME: Response = Response::error(
+pub(super) const UNKNOWN_OUTCOME: Response = Response::error(
     ErrorCode::Unknown,
     "this node fell behind: the entry may or may not have been appended",
 );
@@ -155,6 +155,7 @@ impl LedgerService {
             replica.history.recent.insert(record.0, decision.clone());
         }
         self.warn_of_space();
+        self.warn_of_keys();
         true
     }
 
@@ -163,8 +164,11 @@ impl LedgerService {
     }
 
     /// Appends a block to the entry log, unless it is there.
-    pub(super) fn keep_block(&mut self, decision: Decision) {
+    pub(super) fn keep_block(&mut self, decision: Decision, now: Instant) {
         let Some(replica) = &mut self.replica else { return };
+        if let Some(request) = PruneRequest::find(&decision.batch) {
+            replica.pruner.note_decided(request, now);
+        }
         replica.reads.has_news = true;
         if replica.history.catalog.find(decision.number()).is_none() {
             let is_clean = replica.history.skipped(&decision) == 0;
@@ -193,6 +197,7 @@ impl LedgerService {
         }
         let is_verified =
             |request: &Digest| replica.bft.as_ref().is_some_and(|bft| bft.was_submitted(request));
+        replica.pace.note(replica.ledger.length(), now);
         let executed = replica.ledger.apply_trusting(sequence, &decision.batch, &is_verified);
         replica.history.positions.add(sequence.0, &decision.batch, &executed);
         replica.history.lineage.note(&replica.ledger);
@@ -224,7 +229,7 @@ impl LedgerService {
             );
         }
         signers.extend(replica.gateway.handle_refused(&decision.batch));
-        self.keep_block(decision);
+        self.keep_block(decision, now);
         for Writer { id, kind } in signers {
             if let WriterKind::Signer(claim) = kind {
                 self.read(id, Query::Receipt(claim), now);

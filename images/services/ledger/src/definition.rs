@@ -17,11 +17,13 @@ use wire::ServiceId;
 use super::command::Operation;
 use super::region::Volumes;
 use super::views::View;
+use super::witness::Witness;
+use super::witnessing::Witnessing;
 use super::{LedgerService, Region};
 
 /// The ledger's service definition.
 pub const DEFINITION: Definition = Definition {
-    capabilities: &[Capability::Disk, Capability::Signing],
+    capabilities: &[Capability::Disk, Capability::Network, Capability::Signing],
     redis: &[
         RedisCommand {
             spec: Spec::of_service(
@@ -64,6 +66,21 @@ pub const DEFINITION: Definition = Definition {
         .needing(Permission::MACHINE),
         Route::new("POST", "/v1/machine/ledger/link", &Operation::Link, entry)
             .needing(Permission::MACHINE),
+        Route::new("POST", "/v1/machine/ledger/prune", &Operation::Prune, |request, _| {
+            let mut arguments = parameters(request, &["block", "head"])?;
+            arguments.push(Bytes::copy_from_slice(&request.content));
+            Ok(arguments)
+        })
+        .needing(Permission::MACHINE),
+        Route::new("GET", "/v1/ledger/blocks", &Operation::Blocks, |request, _| {
+            parameters(request, &["from"])
+        }),
+        Route::page("/v1/ledger/pruned", &Operation::Pruned),
+        Route::page("/v1/ledger/tlog/keys", &Operation::NoteKeys),
+        Route::page("/v1/ledger/tlog/checkpoint", &Operation::Checkpoint),
+        Route::new("GET", "/v1/ledger/tlog/tile/KEY", &Operation::Tile, |_, path| {
+            Ok(Vec::from([Bytes::copy_from_slice(path.as_bytes())]))
+        }),
         Route::page("/v1/ledger/members", &Operation::Members),
         Route::new("GET", "/v1/ledger/consistency", &Operation::Consistency, |request, _| {
             parameters(request, &["from", "to"])
@@ -84,6 +101,7 @@ pub const DEFINITION: Definition = Definition {
         let region = Region::find(disk.front, disk.sectors, disk.has_identity);
         disk.partitions.extend(region.into_iter().flat_map(Region::partitions));
     },
+    check_witnesses: |text| Witness::parse_all(text).map(drop),
     ..Definition::new("bft", Area::Ledger, ServiceId::BFT, start)
 };
 
@@ -142,29 +160,37 @@ const SHELL: &[ShellCommand] = &[
     ),
 ];
 
-/// The arguments of a query for entries. Without any of them it is one for the status, which ignores others.
+/// The arguments of a query for entries. Without any, it is one for the status.
 fn page(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
-    let names = ["from", "limit", "wait", "client", "sequence"];
-    let is_query = request.parameters().any(|(name, _)| names.contains(&name));
+    let names = ["from", "limit", "wait", "client", "sequence", "digest", "since"];
+    let is_query = request.parameters().next().is_some();
     if is_query { parameters(request, &names) } else { Ok(Vec::new()) }
 }
 
-/// HTTP headers of an entry that its client has signed, in the order of the arguments.
-const SIGNED_FIELDS: [&str; 3] = ["coterie-client", "coterie-sequence", "coterie-signature"];
-
 /// The arguments of `ledger.append` from an HTTP request.
 fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
-    let error = |text| Err(ServiceError::new(ErrorCode::Invalid, text));
-    let field = |name: &str| request.fields.iter().find(|(field, _)| field == name);
-    let signed: Vec<_> = SIGNED_FIELDS.into_iter().filter_map(field).collect();
-    if !signed.is_empty() && signed.len() < SIGNED_FIELDS.len() {
-        return error(
-            "a signed entry needs Coterie-Client, Coterie-Sequence and Coterie-Signature",
-        );
-    }
-    let signed = signed.into_iter().map(|(_, value)| value.as_bytes());
-    Ok([&request.content[..]].into_iter().chain(signed).map(Bytes::copy_from_slice).collect())
+    let field = |name: &str| {
+        request.fields.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_bytes())
+    };
+    let content = &request.content[..];
+    let names = ["coterie-client", "coterie-sequence", "coterie-expiry", "coterie-signature"];
+    let arguments: &[&[u8]] = match names.map(field) {
+        [None, None, None, None] => &[content],
+        [Some(client), Some(sequence), None, Some(signature)] => {
+            &[content, client, sequence, signature]
+        }
+        [Some(client), None, Some(expiry), Some(signature)] => {
+            &[content, client, b"expiry", expiry, signature]
+        }
+        _ => return Err(INCOMPLETE_SIGNATURE),
+    };
+    Ok(arguments.iter().copied().map(Bytes::copy_from_slice).collect())
 }
+
+const INCOMPLETE_SIGNATURE: ServiceError = ServiceError::new(
+    ErrorCode::Invalid,
+    "a signed entry needs Coterie-Client, Coterie-Signature, and either Coterie-Sequence or Coterie-Expiry",
+);
 
 /// The disk was partitioned without the ledger.
 const NO_PARTITION: &str = "the disk has no partition for the ledger";
@@ -186,6 +212,8 @@ fn start(mut start: Start<'_>) -> Started {
     let service = LedgerService::new(start.id, start.cluster, identity, disk, start.seed);
     let mut service = Box::new(service.map_err(Stop::Settings)?);
     service.is_held = true;
+    service.witnessing = Witnessing::new(Witness::parse_all(start.witnesses).unwrap_or_default());
+    service.lookup_bytes_max += start.memory.extra_bytes / 32;
     service.dates = bft::Dates { own_ms: start.wall_ms, common_ms: start.wall_ms };
     service.observation.0 = Some(start.probe.clone());
     Ok(Some(service))

@@ -56,6 +56,7 @@ impl LedgerService {
         replica.gateway.give_all_back();
         replica.reads.forget_frontiers();
         replica.certifier.forget();
+        replica.consenting = None;
         self.membership.forget_change();
         self.keyring = replica.ledger.keyring().clone();
         self.encoded = None;

@@ -3,11 +3,12 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crypto::{Digest, Keyring};
-use ledger::{Catalog, Decision, Ledger};
+use ledger::{Catalog, Decision, Ledger, Pruned};
 
 use crate::compact::Entry;
 use crate::lineage::Lineage;
@@ -24,10 +25,20 @@ struct Gap {
     last: u64,
 }
 
+/// The end of the pruned blocks.
+#[derive(Debug)]
+struct Floor {
+    pruned: Arc<Pruned>,
+    head: Digest,
+    /// No entry in them has a later expiry.
+    last_expiry: Option<u64>,
+}
+
 /// Index of all entries on this node, and the decisions that are not durable yet.
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) positions: Positions,
+    floor: Option<Floor>,
     gaps: Vec<Gap>,
     pub(super) lineage: Lineage,
     pub(super) catalog: Catalog,
@@ -46,6 +57,49 @@ impl History {
             Some(gap) => gap.last = gap.last.max(last),
             None => self.gaps.push(Gap { ledger, last }),
         }
+    }
+
+    /// Forgets the pruned blocks, and moves `current` and the gaps behind them. `None` if the state is
+    /// malformed.
+    pub(super) fn prune(
+        &mut self,
+        current: &mut Ledger,
+        pruned: Arc<Pruned>,
+        founders: &Keyring,
+    ) -> Option<()> {
+        let prefix = &pruned.prefix;
+        let after = prefix.ledger(founders)?;
+        if prefix.block < self.catalog.pruned() {
+            return Some(());
+        }
+        self.gaps.retain(|gap| gap.last > prefix.block);
+        let ledgers = self.gaps.iter_mut().map(|gap| &mut gap.ledger).chain([current]);
+        for ledger in ledgers.filter(|it| it.applied().0 < prefix.block) {
+            // Unlike that of the founders, its keyring has tables.
+            *ledger = prefix.ledger(ledger.keyring())?;
+        }
+        prefix.past_epochs().iter().for_each(|epoch| self.lineage.add(epoch));
+        self.positions.prune(prefix.entries, after.head());
+        self.floor = Some(Floor { pruned, head: after.head(), last_expiry: after.last_expiry() });
+        Some(())
+    }
+
+    pub(super) fn pruned(&self) -> Option<&Arc<Pruned>> {
+        self.floor.as_ref().map(|floor| &floor.pruned)
+    }
+
+    pub(super) fn pruned_entries(&self) -> u64 {
+        self.pruned().map_or(0, |it| it.prefix.entries)
+    }
+
+    /// The head before the first entry that is not pruned.
+    pub(super) fn pruned_head(&self) -> Digest {
+        self.floor.as_ref().map(|floor| floor.head).unwrap_or_default()
+    }
+
+    /// Whether an entry with this expiry may be among the pruned ones.
+    pub(super) fn may_have_pruned(&self, expiry: u64) -> bool {
+        self.floor.as_ref().is_some_and(|floor| floor.last_expiry >= Some(expiry))
     }
 
     /// Executes a block if a gap begins with it.

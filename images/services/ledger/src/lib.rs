@@ -4,8 +4,8 @@
 //! There are two logs on the disk. The signature log holds what consensus must remember across a restart
 //! ([`bft::Record`]); records up to a stable checkpoint are obsolete, and their space is reused (`renewal`).
 //! The entry log holds every decision with its certificate, checkpoint certificates, and states that were
-//! fetched from other replicas ([`ledger::Archived`]). It is append-only and never truncated. At startup both
-//! are read; the ledger and the index of its entries are rebuilt from the decisions.
+//! fetched from other replicas ([`ledger::Archived`]). It only loses what the owner has pruned. At startup
+//! both are read; the ledger and the index of its entries are rebuilt from the decisions.
 //!
 //! A replica votes for a checkpoint only when all entries up to it are durable on its own disk. So everything
 //! that a stable checkpoint allows replicas to discard is on the disks of a quorum.
@@ -15,7 +15,10 @@
 //! signature log is full, the replica stops taking part and only serves existing entries.
 //!
 //! The replicas change with the cluster (`membership`, `epochs`). Third parties get `compact` proofs, which
-//! `certifying` and `proving` make on request.
+//! `certifying` and `proving` make on request. The owner can archive blocks (`exporting`), and have them
+//! dropped (`surveying`, `pruning`).
+//!
+//! Monitors read it as a transparency log (`tiles`), and witnesses cosign it (`witnessing`).
 //!
 //! Missing and damaged blocks are fetched from other replicas (`repair`). A log that cannot be opened at all
 //! disables the ledger on this node and nothing else, and `bft status` shows the reason.
@@ -32,10 +35,14 @@ mod certifying;
 mod collection;
 mod command;
 mod compact;
+mod consenting;
 mod deciding;
 mod definition;
 mod disk_log;
 mod epochs;
+mod events;
+mod exporting;
+mod forecast;
 mod gathering;
 mod history;
 mod inbox;
@@ -49,40 +56,42 @@ mod polling;
 mod positions;
 mod proof;
 mod proving;
+mod pruning;
 mod query;
 mod reading;
 mod region;
 mod renewal;
 mod repair;
 mod responses;
+mod searching;
 mod signing;
 mod spans;
 mod storage;
+mod surveying;
 #[cfg(test)]
 mod tests;
+mod tiles;
 mod verifying;
 mod views;
+mod witness;
+mod witnessing;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LiteMap, NodeId, limits};
+use base::{ClusterId, LiteMap, NodeId, limits};
 use bft::{BftNode, Dates, Message, Quorums, Sequence};
-use block::BlockCompletion;
 use bytes::Bytes;
 use crypto::{Keyring, SigningKey};
 use ledger::{Gateway, Ledger};
 use log::Level;
-use service::{
-    Effect, Event, Identity, Request, RequestId, Response, Service, SigningEffect, SigningEvent,
-};
-use telemetry::Page;
+use service::{Effect, Identity, SigningEffect};
 
 pub use calls::{Append, Appended};
-use command::Command;
-pub use compact::changes_proof;
+pub use compact::{changes_proof, compact_entry};
+pub use consenting::EXPIRY_VERSION;
 pub use definition::DEFINITION;
 use disk_log::Log;
 use history::History;
@@ -95,23 +104,6 @@ pub use region::{Part, Region};
 use signing::Signing;
 pub use signing::{encode as signed_record, marked_epoch};
 use verifying::Verification;
-
-/// Record kinds in the signature log.
-mod kind {
-    /// A [`bft::Record`].
-    pub(super) const SIGNED: u8 = 1;
-    /// All records before this one are obsolete. Its content is the epoch of those behind it, unless 0.
-    pub(super) const AGAIN: u8 = 2;
-}
-
-/// Space reserved for each member: everything that it may have in flight, each request as a decision of its
-/// own with its certificate. With less free space new entries are refused, because those in flight must still
-/// be recorded.
-const ROOM_PER_MEMBER_BYTES: u64 =
-    (limits::LEDGER_REQUESTS_IN_FLIGHT_MAX * (limits::BFT_REQUEST_MAX_BYTES + 4096)
-        + limits::LEDGER_SIGNED_IN_FLIGHT_MAX * (limits::LEDGER_ENTRY_MAX_BYTES + 4096)) as u64;
-/// On a small disk, the reserved space is at most one Nth of it.
-const ROOM_MIN_SHARE: u64 = 8;
 
 /// The ledger service of a node.
 #[derive(Debug)]
@@ -132,6 +124,8 @@ pub(crate) struct LedgerService {
     signed: Log,
     entries: Log,
     seed: u64,
+    /// The memory for the index of searches.
+    lookup_bytes_max: usize,
     loading: Option<Loading>,
     replica: Option<Participant>,
     /// Why the ledger is disabled on this node.
@@ -141,12 +135,15 @@ pub(crate) struct LedgerService {
     messages_refused: u64,
     inbox: Inbox,
     gathering: gathering::Gathering,
+    witnessing: witnessing::Witnessing,
     /// The reads of the entry log that are in progress.
     purposes: LiteMap<u64, storage::Purpose>,
     /// Whether the room in the signature log must be computed again.
     have_logs_changed: bool,
     /// The number of warnings about space that were due so far.
     warnings: usize,
+    /// The number of warnings about the keys of clients that were due so far.
+    key_warnings: usize,
     /// The last message that was sent, and its encoding.
     encoded: Option<(Message, Bytes)>,
     #[cfg(feature = "adversary")]
@@ -162,7 +159,11 @@ struct Participant {
     bft: Option<BftNode>,
     handover: Option<epochs::Handover>,
     certifier: certifying::Certifier,
+    consenting: Option<consenting::Consenting>,
     prover: proving::Prover,
+    survey: Option<surveying::Survey>,
+    pruner: pruning::Pruner,
+    pace: forecast::Pace,
     ledger: Ledger,
     gateway: Gateway<appending::Writer>,
     /// Snapshots of the state at checkpoints.
@@ -241,6 +242,7 @@ impl LedgerService {
             signed,
             entries,
             seed,
+            lookup_bytes_max: limits::LEDGER_LOOKUP_BYTES,
             loading: None,
             replica: None,
             reason: None,
@@ -248,9 +250,11 @@ impl LedgerService {
             messages_refused: 0,
             inbox: Inbox::default(),
             gathering: Default::default(),
+            witnessing: Default::default(),
             purposes: LiteMap::new(),
             have_logs_changed: false,
             warnings: 0,
+            key_warnings: 0,
             encoded: None,
             #[cfg(feature = "adversary")]
             byzantine,
@@ -308,9 +312,7 @@ impl LedgerService {
         // Long polls have no timeout of their own.
         let mut readers = Vec::from_iter(self.polls.drain(..).map(|poll| poll.id));
         if let Some(replica) = self.replica.take() {
-            readers.extend(
-                replica.reads.clients().chain(replica.prover.drafts.iter().map(|it| it.id)),
-            );
+            readers.extend(replica.reads.clients().chain(replica.prover.clients()));
         }
         self.outputs
             .extend(readers.into_iter().map(|id| Effect::Respond(id, responses::NO_REPLICA)));
@@ -319,165 +321,5 @@ impl LedgerService {
 
     fn log(&mut self, level: Level, text: String) {
         self.outputs.push_back(Effect::Log(level, text));
-    }
-
-    fn handle_signing(&mut self, event: SigningEvent, now: Instant) {
-        match event {
-            SigningEvent::Admitted(is_admitted) => {
-                self.is_held = !is_admitted;
-                self.membership.wake(now);
-            }
-            SigningEvent::Rejected => {
-                self.is_held = true;
-                self.stop("this node has lost state".into());
-            }
-            SigningEvent::OwnDate(nanos) => {
-                self.set_dates(Dates { own_ms: nanos / 1_000_000, ..self.dates })
-            }
-        }
-    }
-
-    fn handle_completion(
-        &mut self,
-        completion: BlockCompletion,
-        now: Instant,
-    ) -> Result<(), BlockCompletion> {
-        self.have_logs_changed |= self.replica.as_ref().is_some_and(|it| it.renewal.is_some());
-        let rest = self.signed.handle_completion(completion, now);
-        rest.or_else(|completion| self.entries.handle_completion(completion, now))
-    }
-}
-
-impl Service for LedgerService {
-    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
-        match Command::parse(request.into_typed()) {
-            Ok(command) => self.execute_command(id, command, now),
-            Err(error) => self.outputs.push_back(Effect::Respond(id, Response::Error(error))),
-        }
-    }
-
-    fn handle_event(&mut self, event: Event<'_>, now: Instant) {
-        match event {
-            Event::Call(id, call) => {
-                let Append(entry) = call.into_typed();
-                self.execute_command(id, Command::AppendForCall(entry), now)
-            }
-            Event::Message(from, content) => self.handle_message(from, content),
-            Event::Disk(completion) => _ = self.handle_completion(completion, now),
-            Event::Unreachable(peer) => self.handle_peer_unreachable(peer, now),
-            Event::Late(delay) if let Some(bft) = self.active() => bft.note_delay(delay, now),
-            Event::RoundTrip(round_trip) => {
-                self.round_trip = round_trip;
-                if let Some(bft) = self.active() {
-                    bft.set_round_trip(round_trip);
-                }
-            }
-            Event::Membership(membership) => self.handle_membership(membership, now),
-            Event::Date(nanos) => {
-                self.set_dates(Dates { common_ms: nanos / 1_000_000, ..self.dates })
-            }
-            Event::Cancelled(id) => {
-                self.polls.retain(|poll| poll.id != id);
-                if let Some(replica) = &mut self.replica {
-                    replica.prover.drafts.retain(|draft| draft.id != id);
-                }
-            }
-            Event::Signing(event) => self.handle_signing(event, now),
-            _ => {}
-        }
-    }
-
-    fn handle_timeout(&mut self, now: Instant) {
-        self.signed.handle_timeout(now);
-        self.entries.handle_timeout(now);
-        #[cfg(feature = "adversary")]
-        self.send_due_forgeries(now);
-        self.verify_on(now);
-        self.repair_on(now);
-        self.change_on(now);
-        self.prove_on(now);
-        self.certify_on(now);
-        if self.polls.first().is_some_and(|poll| poll.deadline <= now) {
-            self.end_polls(now);
-        }
-        if let Some(Participant { reads, .. }) = &mut self.replica {
-            reads.has_news |= reads.due().is_some_and(|due| due <= now);
-        }
-        if let Some(bft) =
-            self.active().filter(|bft| bft.poll_timeout().is_some_and(|at| at <= now))
-        {
-            bft.handle_timeout(now);
-        }
-    }
-
-    fn poll_timeout(&self) -> Option<Instant> {
-        let stores = Instant::earliest([&self.signed, &self.entries].map(Log::poll_timeout));
-        let Some(replica) = &self.replica else { return stores };
-        let active = Some(replica).filter(|replica| replica.full.is_none());
-        Instant::earliest([
-            stores,
-            active.and_then(|replica| replica.bft.as_ref()?.poll_timeout()),
-            active.and_then(|replica| replica.repair.due()),
-            #[cfg(feature = "adversary")]
-            self.byzantine.deadline(),
-            self.verification_due(),
-            self.membership.due(),
-            self.gathering.due(),
-            self.polls.first().map(|poll| poll.deadline),
-            replica.reads.due(),
-            replica.certifier.due(),
-            replica.prover.due(),
-        ])
-    }
-
-    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
-        loop {
-            if let Some(output) = self.outputs.pop_front() {
-                return Some(output);
-            }
-            if let Some(output) = self.signed.store.poll_output() {
-                self.take_from_signed(output, now);
-                continue;
-            }
-            if let Some(output) = self.entries.store.poll_output() {
-                self.take_from_entries(output, now);
-                continue;
-            }
-            let replica = self.replica.as_mut()?;
-            if let Some(output) = replica.active().and_then(BftNode::poll_output) {
-                self.take_from_bft(output, now);
-            } else if !(self.make_room()
-                || self.look_at_next(now)
-                || self.propose(now)
-                || self.continue_reads(now))
-            {
-                return self.outputs.pop_front();
-            }
-        }
-    }
-
-    fn memory_bytes(&self) -> usize {
-        let states = self.replica.as_ref().map_or(0, |replica| {
-            replica.incoming.capacity() + replica.copies.values().map(Bytes::len).sum::<usize>()
-        });
-        let sent = self.encoded.as_ref().map_or(0, |(_, bytes)| bytes.len());
-        self.inbox.bytes() + states + sent
-    }
-
-    fn check_invariants(&self) {
-        if !service::CHECKS_INVARIANTS {
-            return;
-        }
-        self.signed.check_invariants();
-        self.entries.check_invariants();
-        self.inbox.check_invariants();
-        if let Some((bft, ledger)) = self.bft().zip(self.ledger()) {
-            bft.check_invariants();
-            assert!(ledger.applied() <= bft.executed());
-        }
-    }
-
-    fn write_metrics(&self, page: &mut Page, _: Instant) {
-        metrics::write(self, page);
     }
 }

@@ -17,9 +17,11 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     pub(crate) fn note(&mut self, ledger: &Ledger) {
-        if let Some(epoch) = ledger.epoch()
-            && let Err(at) = self.epochs.binary_search_by_key(&epoch.number, |it| it.number)
-        {
+        ledger.epoch().into_iter().for_each(|epoch| self.add(epoch));
+    }
+
+    pub(crate) fn add(&mut self, epoch: &Arc<Epoch>) {
+        if let Err(at) = self.epochs.binary_search_by_key(&epoch.number, |it| it.number) {
             self.epochs.insert(at, epoch.clone());
         }
     }

@@ -3,21 +3,24 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, limits};
 use bft::Sequence;
 use bytes::Bytes;
-use ledger::{Archived, Decision, Gateway, Ledger};
+use crypto::Keyring;
+use ledger::{Archived, Decision, Gateway, Ledger, PruneRequest, Pruned};
 use log::Level;
 use store::{Record, Recovered};
 
 use super::disk_log::VERIFIED;
+use super::forecast::Pace;
 use super::history::History;
 use super::reading::Reads;
 use super::repair::Repair;
-use super::signing::{Signing, marked_epoch};
-use super::{Damage, LedgerService, Participant, kind};
+use super::signing::{Signing, kind, marked_epoch};
+use super::{Damage, LedgerService, Participant};
 
 /// ID of the reads during startup; there is one at a time.
 const QUESTION: u64 = 0;
@@ -36,7 +39,10 @@ pub(super) struct Loading {
     signing: Signing,
     /// Whether a record of the signature log that may still matter is lost.
     is_damaged: bool,
+    founders: Keyring,
     ledger: Ledger,
+    /// The last decision to prune, which this node may not have followed yet.
+    pruning: Option<PruneRequest>,
     /// Certificates of the last window of decisions.
     decided: VecDeque<bft::Record>,
     history: History,
@@ -60,6 +66,8 @@ impl LedgerService {
             epoch: signed.epoch,
             signing: Signing::default(),
             is_damaged: false,
+            founders: self.membership.founders.clone(),
+            pruning: None,
             ledger: Ledger::new(self.keyring.clone()),
             decided: VecDeque::new(),
             history: History::default(),
@@ -115,7 +123,9 @@ impl LedgerService {
     /// Everything has been read: starts the replica in its previous state.
     fn begin(&mut self, now: Instant) {
         let Some(loading) = self.loading.take() else { return };
-        let Loading { epoch, signing, is_damaged, ledger, decided, history, copies, .. } = loading;
+        let Loading {
+            epoch, signing, is_damaged, ledger, decided, history, copies, pruning, ..
+        } = loading;
         let applied = ledger.applied();
         let length = ledger.length();
         self.keyring = ledger.keyring().clone();
@@ -134,7 +144,11 @@ impl LedgerService {
             bft: None,
             handover: None,
             certifier: Default::default(),
+            consenting: None,
             prover: Default::default(),
+            survey: None,
+            pruner: Default::default(),
+            pace: Pace::new(length, now),
             ledger,
             gateway: Gateway::new(self.id, epoch),
             copies,
@@ -154,6 +168,7 @@ impl LedgerService {
         if let Some(replica) = self.replica.as_mut().filter(|_| length > 0) {
             replica.prover.note_entries(now);
         }
+        self.resume_pruning(pruning, now);
         self.begin_epoch(decided.into(), now);
         let view = self.bft().map_or(0, |bft| bft.status().view.0);
         self.log(Level::Info, format!("{length} entries in {applied} batches, view {view}"));
@@ -200,6 +215,7 @@ impl Loading {
         self.history.catalog.add(record.index.0, &archived);
         match archived {
             Archived::Decision { decision, is_clean } => {
+                self.pruning = PruneRequest::find(&decision.batch).or(self.pruning.take());
                 self.take_decision(&decision, is_clean || record.term == VERIFIED)
             }
             Archived::Checkpoint(proof) => self.copies = self.copies.split_off(&proof.sequence),
@@ -210,6 +226,22 @@ impl Loading {
                 self.copies.insert(self.ledger.applied(), state);
             }
             Archived::Void(_) => {}
+            Archived::Pruned(pruned) => self.take_pruned(pruned)?,
+        }
+        Some(())
+    }
+
+    /// The blocks after the pruned ones come earlier in the log, and are read again at its end.
+    fn take_pruned(&mut self, pruned: Arc<Pruned>) -> Option<()> {
+        let before = self.ledger.applied();
+        self.history.prune(&mut self.ledger, pruned, &self.founders)?;
+        let after = self.ledger.applied();
+        if after > before {
+            self.decided.clear();
+            self.copies.clear();
+            if after.0.is_multiple_of(limits::BFT_CHECKPOINT_EVERY) && after > self.ledger.base() {
+                self.copies.insert(after, self.ledger.snapshot());
+            }
         }
         Some(())
     }

@@ -281,7 +281,7 @@ impl LedgerService {
             let _ = bft.propose(change.seal(), now);
         } else if bft.status().primary == self.id || now >= turn {
             let message =
-                Exchange::AskApproval { epoch: self.keyring.epoch(), members: members.digest() };
+                Exchange::AskApproval { epoch: self.keyring.epoch(), digest: members.digest() };
             self.send_to_all(collection.missing(&self.keyring), &message);
         }
         Some(())

@@ -17,6 +17,17 @@ pub(super) fn write(service: &LedgerService, page: &mut Page) {
     page.counter("coterie_bft_messages_dropped_total", help, service.messages_dropped());
     let Some(replica) = &service.replica else { return };
     page.gauge("coterie_ledger_entries", "Ledger entries.", replica.ledger.length());
+    page.gauge(
+        "coterie_ledger_pruned_entries",
+        "Entries that are only in an archive.",
+        replica.history.pruned_entries(),
+    );
+    let help = "Checkpoints that a witness has refused because it was shown another ledger.";
+    page.counter("coterie_ledger_forks_total", help, service.witnessing.forks);
+    let help = "Keys with which clients have signed entries.";
+    page.gauge("coterie_ledger_client_keys", help, replica.ledger.clients());
+    let lookup = replica.prover.lookup.as_ref().map_or(0, ledger::Lookup::bytes);
+    page.gauge("coterie_ledger_lookup_bytes", "Memory of the index for searches.", lookup);
     page.gauge("coterie_ledger_free_bytes", "Space for new entries.", service.free_bytes());
     page.gauge(
         "coterie_ledger_missing_blocks",

@@ -2,11 +2,12 @@
 
 use alloc::vec::Vec;
 
+use base::codec::Codec;
 use base::{Instant, NodeId, limits};
 use bft::{BftNode, HashedRequest, Message};
 use bytes::Bytes;
 use crypto::Keyring;
-use ledger::{Author, Change, Exchange, Request};
+use ledger::{Author, Change, Consent, Exchange, PruneRequest, Request, Subject};
 use service::{Delivery, Effect, SigningEffect};
 use store::Record;
 
@@ -31,15 +32,20 @@ fn take_request(
     }
     let requester = match Request::read(&request).map(|request| request.author) {
         Ok(Author::Gateway(gateway)) => gateway,
-        Ok(Author::Client(_)) | Err(_) => from,
+        Ok(Author::Client(_) | Author::Once { .. }) | Err(_) => from,
     };
     // Nor is it verified if there is no room for it.
     if !bft.has_room_for(requester) {
         return false;
     }
-    let (is_good, signatures) = match Change::read(&request) {
-        Some(change) => (change.verify(keyring).is_some(), change.endorsement.signatures().len()),
-        None => (Request::open(&request, keyring).is_some(), 1),
+    let (is_good, signatures) = if let Some(change) = Change::read(&request) {
+        (change.verify(keyring).is_some(), change.endorsement.signatures().len())
+    } else if let Some(consent) = Consent::read(&request) {
+        (consent.verify(keyring), consent.0.signatures().len())
+    } else if let Some(pruning) = PruneRequest::read(&request) {
+        (pruning.verify(keyring), pruning.endorsement.signatures().len())
+    } else {
+        (Request::open(&request, keyring).is_some(), 1)
     };
     for _ in 0..signatures {
         bft.note_verified(from, is_good);
@@ -170,7 +176,16 @@ impl LedgerService {
                 replica.prover.build_up_to(size.min(reach), now);
                 replica.certifier.note_asked(from, size, now);
             }
-            Exchange::AskApproval { members, .. } => self.approve(from, members),
+            Exchange::AskApproval { digest, .. }
+                if digest == Subject::Expiries.statement(&self.keyring).digest =>
+            {
+                self.consent(from)
+            }
+            Exchange::AskApproval { digest, .. } => {
+                self.approve(from, digest);
+                self.approve_pruning(from, digest);
+            }
+            Exchange::Pruned { block, record } => self.take_pruned(from, block, &record, now),
             Exchange::Signature { digest, signature, .. } => {
                 self.take_signature(from, digest, signature, now)
             }
@@ -180,6 +195,11 @@ impl LedgerService {
     /// Reads the blocks that a peer has asked for. Each peer has one read at a time.
     fn read_blocks(&mut self, peer: NodeId, first: u64, count: u8) {
         let Some(replica) = &self.replica else { return };
+        if let Some(pruned) = replica.history.pruned().filter(|it| first <= it.prefix.block) {
+            let message =
+                Exchange::Pruned { block: pruned.prefix.block, record: pruned.to_bytes().into() };
+            return self.send(peer, &message);
+        }
         let is_its =
             |purpose: &Purpose| matches!(purpose, Purpose::Blocks { peer: to, .. } if *to == peer);
         let is_free = !self.purposes.values().any(is_its);

@@ -8,7 +8,7 @@ use core::ops::Range;
 
 use base::limits;
 use bft::Batch;
-use crypto::{Digest, Hasher};
+use crypto::Digest;
 use ledger::{Author, Executed};
 
 const SEGMENT_RUNS_MAX: usize = 32;
@@ -106,6 +106,19 @@ impl Positions {
         }
     }
 
+    /// Forgets the entries up to the end of a block, which has this position and this head.
+    pub(crate) fn prune(&mut self, last: u64, head: Digest) {
+        self.segments.drain(..self.segments.partition_point(|it| it.positions.end <= last + 1));
+        self.heads.retain(|(first, _)| *first > last);
+        if let Some(segment) = self.segments.first_mut().filter(|it| it.positions.start <= last) {
+            let count = segment.runs().take_while(|run| run.first <= last).count();
+            segment.runs.drain(..count);
+            segment.fingerprints.drain(..count.min(segment.fingerprints.len()));
+            segment.positions.start = last + 1;
+            segment.previous = head;
+        }
+    }
+
     /// This is the head before the run that begins at `first`.
     pub(crate) fn note_head(&mut self, first: u64, previous: Digest) {
         if self.heads.len() == HEADS_MAX {
@@ -161,10 +174,7 @@ impl Positions {
 
 /// Identifies a client's request. It is short, so a receipt compares the request as well.
 fn fingerprint(author: Author, serial: u64) -> Option<u64> {
-    let Author::Client(key) = author else { return None };
-    let mut hasher = Hasher::new();
-    hasher.update(&key).update(&serial.to_le_bytes());
-    Some(u64::from_le_bytes(hasher.finish().0.as_chunks().0[0]))
+    author.fingerprint(serial)?.first_chunk().copied().map(u64::from_le_bytes)
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub fn entry_proof(keyring: &Keyring, decision: &Decision, place: EntryPlace) ->
     let digests = decision.batch.digests().iter();
     let (gateway, client) = match request.author {
         Author::Gateway(id) => (Some(id), None),
-        Author::Client(key) => (None, Some(key)),
+        Author::Client(key) | Author::Once { key, .. } => (None, Some(key)),
     };
     let proof = json!({
         "seq": position,

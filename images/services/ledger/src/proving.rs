@@ -1,30 +1,36 @@
-//! Reads entries in small steps, to extend the Merkle tree and to make compact proofs. The tree grows slowly
-//! in the background, and at full speed while somebody waits.
+//! Reads entries in small steps, to extend the Merkle tree, to make compact proofs, and to search. The tree
+//! grows slowly in the background, and at full speed while somebody waits.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant, limits};
-use ledger::{Decision, Tree};
-use service::Effect;
+use ledger::{Decision, Lookup, Prefix, Tree};
+use service::{Effect, RequestId};
 
 use crate::LedgerService;
 use crate::compact::{Draft, Entry};
 use crate::responses::NOT_HERE;
+use crate::searching::Searching;
 use crate::storage::Purpose;
+use crate::tiles::Gather;
 
 const TICK: Duration = Duration::from_micros(100);
 const BACKGROUND_EVERY: Duration = Duration::from_secs(2);
 /// The pause while a block is being repaired.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// The tree, and the proofs that wait for their entries.
+/// The tree, and the proofs and searches that wait for their entries.
 #[derive(Debug, Default)]
 pub(crate) struct Prover {
     pub(crate) tree: Tree,
     /// The size of the tree that somebody waits for.
     wanted: u64,
     pub(crate) drafts: VecDeque<Draft>,
+    /// It follows the tree, from the first search on.
+    pub(crate) lookup: Option<Lookup>,
+    pub(crate) searches: VecDeque<Searching>,
+    pub(crate) gathers: VecDeque<Gather>,
     /// What was last read from the disk.
     blocks: Vec<Decision>,
     is_reading: bool,
@@ -54,6 +60,52 @@ impl Prover {
         self.due = Some(now);
     }
 
+    pub(crate) fn search(&mut self, search: Searching, now: Instant) {
+        self.searches.push_back(search);
+        self.due = Some(now);
+    }
+
+    pub(crate) fn gather(&mut self, gather: Gather, now: Instant) {
+        self.gathers.push_back(gather);
+        self.due = Some(now);
+    }
+
+    /// Whether the tree has the size that somebody has last waited for.
+    pub(crate) fn has_built_all(&self) -> bool {
+        self.tree.size() >= self.wanted
+    }
+
+    pub(crate) fn cancel(&mut self, id: RequestId) {
+        self.drafts.retain(|draft| draft.id != id);
+        self.searches.retain(|search| search.read.client() != Some(id));
+        self.gathers.retain(|gather| gather.client() != Some(id));
+    }
+
+    /// The requests that wait here.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = RequestId> {
+        let searches = self.searches.iter().filter_map(|it| it.read.client());
+        self.drafts
+            .iter()
+            .map(|it| it.id)
+            .chain(searches)
+            .chain(self.gathers.iter().filter_map(Gather::client))
+    }
+
+    pub(crate) fn prune(&mut self, prefix: &Prefix) {
+        self.tree.prune(prefix.entries, &prefix.subtrees);
+        self.lookup.iter_mut().for_each(|lookup| lookup.prune(prefix.entries));
+    }
+
+    /// Adds an entry to the tree and to the index for searches, where it is the next one.
+    fn push(&mut self, entry: &Entry) {
+        if entry.position == self.tree.size() + 1 {
+            self.tree.push(entry.leaf());
+        }
+        if let Some(lookup) = self.lookup.as_mut().filter(|it| entry.position == it.size() + 1) {
+            lookup.push(&entry.content, entry.time_ms);
+        }
+    }
+
     pub(crate) fn take_blocks(&mut self, blocks: Vec<Decision>) {
         self.blocks = blocks;
         self.is_reading = false;
@@ -76,25 +128,32 @@ impl LedgerService {
         let replica = self.replica.as_mut()?;
         let prover = &mut replica.prover;
         let length = replica.ledger.length();
-        let next = prover.tree.size() + 1;
-        let is_urgent = next <= prover.wanted.min(length);
-        let is_stored = replica.history.records_for(next).is_some();
-        if !(prover.drafts.is_empty() || is_urgent && is_stored) {
+        let hashed = prover.tree.size();
+        let indexed = prover.lookup.as_ref().map_or(hashed, Lookup::size);
+        let is_stored = |position| replica.history.records_for(position).is_some();
+        let is_wanted = hashed < prover.wanted.min(length);
+        let is_tree_first = is_wanted && is_stored(hashed + 1);
+        if !prover.drafts.is_empty() && !is_tree_first {
             return self.continue_draft();
-        } else if !is_stored {
+        } else if !prover.gathers.is_empty() {
+            return self.continue_gather(now).map(|()| TICK);
+        } else if prover.searches.front().is_some_and(|it| it.is_ready(indexed, now)) {
+            return self.continue_search(now).map(|()| TICK);
+        }
+        let next = if is_tree_first { hashed + 1 } else { indexed + 1 };
+        let is_urgent = is_wanted || indexed < hashed;
+        if !is_stored(next) {
             prover.blocks = Vec::new();
-            return (next <= length).then_some(if is_urgent {
-                RETRY_EVERY
-            } else {
-                BACKGROUND_EVERY
-            });
+            let pause = if is_urgent { RETRY_EVERY } else { BACKGROUND_EVERY };
+            return (next <= length).then_some(pause);
         }
         let entries = self.entries_from(next)?;
         let replica = self.replica.as_mut()?;
         for entry in &entries {
-            replica.prover.tree.push(entry.leaf());
+            replica.prover.push(entry);
         }
         replica.certifier.wake(now);
+        replica.reads.note_hashed();
         Some(if is_urgent || entries.is_empty() { TICK } else { BACKGROUND_EVERY })
     }
 
@@ -118,7 +177,7 @@ impl LedgerService {
     }
 
     /// Some entries from this position on. There are none while the disk is read; `None` if it lacks them.
-    fn entries_from(&mut self, first: u64) -> Option<Vec<Entry>> {
+    pub(crate) fn entries_from(&mut self, first: u64) -> Option<Vec<Entry>> {
         let replica = self.replica.as_mut()?;
         let mut entries = Vec::new();
         let mut bytes = 0;

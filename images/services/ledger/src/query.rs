@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use base::{Instant, NodeId};
 use crypto::Digest;
-use ledger::Author;
+use ledger::{Author, Filter, SignedEntry, Tile};
 use service::RequestId;
 
 /// What a read wants.
@@ -14,14 +14,31 @@ pub(crate) enum Query {
     Entry { position: u64, with_proof: bool },
     /// The outcome of a signed append.
     Receipt(Box<Claim>),
+    /// The outcome of appending the first entry with an expiry, which waits for the consent of a quorum.
+    Append(Box<SignedEntry>),
     /// At most `limit` entries from a position on, with a compact proof.
     Page { from: u64, limit: u64 },
     /// The entry of a client that has this sequence number, with a compact proof.
     Find { author: Author, serial: u64 },
+    /// The page that begins with the first entry that is wanted.
+    Search(Search),
     /// The proof that the head at `to`, or else the latest, extends the head at `from`.
     Consistency { from: u64, to: Option<u64> },
+    /// A signed head of at least this size, once that is known.
+    Checkpoint(Option<u64>),
+    /// A tile of the transparency log.
+    Tile(Tile),
     /// The changes of the replicas.
     Members,
+}
+
+/// A search for the first entry from a position on that a filter matches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Search {
+    pub(crate) filter: Filter,
+    pub(crate) from: u64,
+    /// The answer has at most so many entries.
+    pub(crate) limit: u64,
 }
 
 /// What a client has signed.

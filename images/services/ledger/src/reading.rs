@@ -10,13 +10,14 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, LiteMap, NodeId, limits};
 use crypto::Digest;
-use ledger::{AppendError, Decision, Exchange, Request};
+use ledger::{AppendError, Decision, Exchange, Ledger, Request, Stale, Unfit};
 use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
 
 use crate::compact::{Draft, Shown, changes_proof, empty_page};
+use crate::history::History;
 use crate::proof::{EntryPlace, entry_proof};
 use crate::query::{Claim, Query, Read, Requester};
-use crate::responses::{NO_SEAT, NOT_HERE, NOT_READY, receipt, refusal};
+use crate::responses::{NO_SEAT, NOT_HERE, NOT_READY, gone, receipt, refusal};
 use crate::storage::Purpose;
 use crate::{LedgerService, Participant};
 
@@ -27,6 +28,7 @@ const ASK_EVERY: Duration = Duration::from_millis(limits::BFT_RESEND_EVERY_MS);
 
 const NOT_SIGNED: Response =
     Response::Nothing("there is no entry of this client with this sequence");
+const MAY_BE_PRUNED: &str = "if that entry was appended, it is pruned";
 const NO_ENTRY: Response = Response::Nothing("there is no entry at this position yet");
 
 /// What a read waits for.
@@ -36,6 +38,9 @@ enum Lack {
     Entries,
     Block,
     Certificate,
+    Consent,
+    /// Hashes of the tree, or the first round of the witnesses.
+    Tree,
     /// The read's turn among the proofs.
     Turn,
 }
@@ -71,6 +76,11 @@ impl Reads {
 
     pub(crate) fn are_waiting(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    /// The tree has grown.
+    pub(crate) fn note_hashed(&mut self) {
+        self.has_news |= self.waiting.iter().any(|it| it.lack == Lack::Tree);
     }
 
     pub(crate) fn due(&self) -> Option<Instant> {
@@ -130,19 +140,38 @@ impl LedgerService {
             Lack::Certificate => format!(
                 "no quorum has signed the proof yet; {hashed} of {length} entries are indexed"
             ),
+            Lack::Tree => {
+                format!("the checkpoint is not ready; {hashed} of {length} entries are indexed")
+            }
+            Lack::Consent => {
+                "no quorum has enabled expiries yet: the entry was not appended".into()
+            }
             Lack::Turn => "too many proofs are in progress".into(),
         };
-        let error = ServiceError::of(ErrorCode::Busy, text + "; try again, or ask another node");
-        self.tell(read.requester, Response::Error(error));
+        self.give_up(read.requester, &text);
+    }
+
+    /// Answers a read that cannot be finished in time.
+    pub(crate) fn give_up(&mut self, requester: Requester, reason: &str) {
+        let text = format!("{reason}; try again, or ask another node");
+        self.tell(requester, Response::Error(ServiceError::of(ErrorCode::Busy, text)));
     }
 
     /// Answers a read, or passes it on. Otherwise returns what it lacks.
     fn serve(&mut self, read: &mut Read, now: Instant) -> Option<Lack> {
-        let Participant { history, ledger, reads, .. } = self.replica.as_ref()?;
+        let Participant { history, ledger, reads, prover, .. } = self.replica.as_ref()?;
         let length = ledger.length();
+        let prefix = history.pruned().map(|it| &it.prefix);
         let is_current = read.round <= reads.confirmed;
         let response = match read.query {
             Query::Entry { position: 0, .. } => NO_ENTRY,
+            Query::Entry { position: from, .. }
+            | Query::Page { from, .. }
+            | Query::Consistency { from, .. }
+                if let Some(prefix) = prefix.filter(|it| from <= it.entries) =>
+            {
+                gone("that position is pruned", prefix)
+            }
             Query::Entry { position, .. } if position <= length => {
                 return self.read_block(read, position);
             }
@@ -150,20 +179,22 @@ impl LedgerService {
                 match history.positions.find_signed(claim.author, claim.serial) {
                     Some(run) => return self.read_block(read, run.first),
                     None if history.has_gaps() => return Some(Lack::Block),
-                    None => refusal(
-                        ledger
-                            .judge(claim.author, claim.serial)
-                            .err()
-                            .map_or(AppendError::Signature, AppendError::Unfit),
-                    ),
+                    None => claim.refusal(ledger, history),
                 }
             }
             _ if !self.is_member() => NO_SEAT,
+            Query::Append(ref signed) if ledger.accepts_expiries() => {
+                self.append_signed(read.client()?, (**signed).clone(), now)?
+            }
+            Query::Append(_) => {
+                self.seek_consent(now);
+                return Some(Lack::Consent);
+            }
             Query::Find { author, serial } if ledger.judge(author, serial).is_err() => {
                 match history.positions.find_signed(author, serial) {
                     Some(run) => return self.prove(read, Shown::Entries, [run.first; 2], now),
                     None if history.has_gaps() => return Some(Lack::Block),
-                    None => NOT_SIGNED,
+                    None => prefix.map_or(NOT_SIGNED, |it| gone(MAY_BE_PRUNED, it)),
                 }
             }
             // A page that reaches the head has all entries that were acknowledged before.
@@ -181,10 +212,30 @@ impl LedgerService {
                 Some(epochs) => Response::Json(changes_proof(epochs).into()),
                 None => return Some(Lack::Block),
             },
+            Query::Tile(_) if prover.gathers.len() >= limits::LEDGER_WAITING_MAX => {
+                return Some(Lack::Turn);
+            }
+            Query::Tile(tile) if tile.positions().end <= length + 1 => {
+                return self.show_tile(read.client()?, tile, now).is_none().then_some(Lack::Tree);
+            }
             _ if !is_current => return Some(Lack::Entries),
+            Query::Checkpoint(ref mut size) => {
+                let size = *size.get_or_insert(length);
+                let Some(response) = self.show_checkpoint(size, now) else {
+                    return Some(Lack::Tree);
+                };
+                response
+            }
+            Query::Search(_) if prover.searches.len() >= limits::LEDGER_WAITING_MAX => {
+                return Some(Lack::Turn);
+            }
+            Query::Search(search) => {
+                self.begin_search(read.clone(), search, now);
+                return None;
+            }
             Query::Page { from, .. } => empty_page(from),
             Query::Find { .. } => NOT_SIGNED,
-            Query::Entry { .. } | Query::Consistency { .. } => NO_ENTRY,
+            Query::Entry { .. } | Query::Consistency { .. } | Query::Tile(_) => NO_ENTRY,
         };
         self.tell(read.requester, response);
         None
@@ -231,7 +282,10 @@ impl LedgerService {
         if replica.prover.drafts.len() >= limits::LEDGER_WAITING_MAX {
             return Some(Lack::Turn);
         }
-        replica.prover.begin(Draft::new(read.client()?, shown, [from, last], certificate), now);
+        let floor = (replica.history.pruned_entries(), replica.history.pruned_head());
+        replica
+            .prover
+            .begin(Draft::new(read.client()?, shown, [from, last], certificate, floor), now);
         None
     }
 
@@ -304,7 +358,7 @@ impl LedgerService {
         }
     }
 
-    fn tell(&mut self, requester: Requester, response: Response) {
+    pub(crate) fn tell(&mut self, requester: Requester, response: Response) {
         match (requester, response) {
             (Requester::Client(id), response) => {
                 self.outputs.push_back(Effect::Respond(id, response))
@@ -347,6 +401,20 @@ impl LedgerService {
 }
 
 impl Claim {
+    /// The response to a signed append whose entry this node does not have.
+    fn refusal(&self, ledger: &Ledger, history: &History) -> Response {
+        match (ledger.judge(self.author, self.serial), history.pruned()) {
+            (Err(Unfit::Stale(Stale::Expired)), Some(it))
+                if history.may_have_pruned(self.serial) =>
+            {
+                gone(MAY_BE_PRUNED, &it.prefix)
+            }
+            (verdict, _) => {
+                refusal(verdict.err().map_or(AppendError::Signature, AppendError::Unfit))
+            }
+        }
+    }
+
     /// The response to a signed append, whose request is at this position. `None` if the request is another
     /// client's.
     fn outcome(

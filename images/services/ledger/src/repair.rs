@@ -37,7 +37,7 @@ const HURRIED_TICK: Duration = Duration::from_micros(20);
 /// The number of blocks that may wait for the disk.
 const UNWRITTEN_MAX: usize = 16;
 
-const NO_ROOM: &str =
+pub(crate) const NO_ROOM: &str =
     "the ledger has no room for missing blocks; at least double the size of this disk";
 
 /// The state of the repair.
@@ -122,6 +122,23 @@ impl Repair {
         }
     }
 
+    pub(crate) fn is_waiting_for(&self, peer: NodeId) -> bool {
+        self.asked.is_some_and(|it| it.peer == peer)
+    }
+
+    /// The peer that was asked has sent what replaces the blocks.
+    pub(crate) fn end_request(&mut self, is_good: bool, now: Instant) {
+        let Some(Asked { peer, .. }) = self.asked.take() else { return };
+        if is_good {
+            self.failures = 0;
+            self.passed = 0;
+            self.has_advanced = true;
+        } else {
+            self.fail(peer);
+        }
+        self.due = Some(now + if is_good { TICK } else { PROMPT });
+    }
+
     fn fail(&mut self, peer: NodeId) {
         self.queue.clear();
         self.progress.remove(&peer);
@@ -182,6 +199,11 @@ impl LedgerService {
         }
         if let Some(Queued { decision, source }) = repair.queue.pop_front() {
             return self.take_block(decision, source, now);
+        }
+        if let Some(pruned) =
+            history.pruned().filter(|_| history.catalog.has_lost_pruning()).cloned()
+        {
+            return Some(self.store_pruned(pruned).map_or(PAUSE.times(20), |()| TICK));
         }
         if let Some(records) = history.replayable(next) {
             let is_reading = self.read_entries(records, Purpose::Replay);
@@ -275,6 +297,9 @@ impl LedgerService {
     fn take_block(&mut self, decision: Decision, source: Source, now: Instant) -> Option<Duration> {
         let has_room = self.has_room_for(&decision.batch);
         let replica = self.replica.as_mut()?;
+        if decision.number() <= replica.history.catalog.pruned() {
+            return Some(HURRIED_TICK);
+        }
         let is_next = replica.next_to_execute() == Some(decision.number());
         let pause = match source {
             _ if replica.repair.is_catching_up => HURRIED_TICK,
@@ -302,7 +327,7 @@ impl LedgerService {
             None if is_next => self.execute(decision, now),
             _ => {
                 replica.history.fill(&decision, matches!(source, Source::Disk { is_clean: true }));
-                self.keep_block(decision);
+                self.keep_block(decision, now);
             }
         }
         Some(pause)

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use crypto::Digest;
-use ledger::{AppendError, Decision, Unfit};
+use ledger::{AppendError, Decision, Prefix, Unfit};
 use service::{ErrorCode, Response, ServiceError};
 
 pub(super) const NOT_READY: Response =
@@ -31,6 +31,12 @@ pub(super) const NO_REPLICA: Response = Response::error(
     "the ledger is not available on this node now; see 'bft status'",
 );
 
+/// The reply to a read of something that is, or may be, among the pruned entries.
+pub(super) fn gone(problem: &str, Prefix { entries, place, .. }: &Prefix) -> Response {
+    let text = format!("{problem}; the entries up to {entries} are in an archive: {place}");
+    Response::Error(ServiceError::of(ErrorCode::Gone, text))
+}
+
 /// The reply to an append.
 pub(super) fn receipt(position: u64, head: Digest, decision: &Decision) -> Response {
     let values = Vec::from([
@@ -47,11 +53,11 @@ pub(super) fn refusal(error: AppendError) -> Response {
     let code = match error {
         AppendError::Busy => return BUSY,
         AppendError::Unfit(Unfit::Stale(_)) => ErrorCode::Repeated,
-        AppendError::UnderWay => ErrorCode::Busy,
+        AppendError::UnderWay | AppendError::Unfit(Unfit::NoConsent) => ErrorCode::Busy,
         AppendError::TooLarge => ErrorCode::TooLarge,
         AppendError::Key(_)
         | AppendError::Signature
-        | AppendError::Unfit(Unfit::TooManyClients) => ErrorCode::Invalid,
+        | AppendError::Unfit(Unfit::TooManyClients | Unfit::ExpiresTooLate) => ErrorCode::Invalid,
     };
     Response::Error(ServiceError::of(code, error))
 }

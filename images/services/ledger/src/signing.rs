@@ -12,7 +12,13 @@ use bft::{Record, Sequence};
 use bytes::Bytes;
 use ledger::Decision;
 
-use super::kind;
+/// Record kinds in the signature log.
+pub(super) mod kind {
+    /// A [`bft::Record`].
+    pub(crate) const SIGNED: u8 = 1;
+    /// All records before this one are obsolete. Its content is the epoch of those behind it, unless 0.
+    pub(crate) const AGAIN: u8 = 2;
+}
 
 /// The header and padding of a record on the disk.
 const OVERHEAD_BYTES: usize = 72;

@@ -7,7 +7,7 @@ use core::ops::Range;
 use base::{Instant, LogIndex, NodeId, limits};
 use ledger::Decision;
 use log::Level;
-use service::{Effect, SigningEffect};
+use service::{Effect, RequestId, SigningEffect};
 use store::Record;
 
 use crate::query::Read;
@@ -24,8 +24,12 @@ pub(crate) enum Purpose {
     Replay,
     /// For the Merkle tree, or for a compact proof.
     Proof,
-    /// For `bft verify`.
-    Verification,
+    /// For `bft verify`, which has asked for this record.
+    Verification(u64),
+    /// To summarize the blocks that are to be pruned.
+    Survey,
+    /// For the archive of this client.
+    Export(RequestId),
 }
 
 /// Records of consensus that are being written to the signature log.
@@ -129,7 +133,13 @@ impl LedgerService {
             Purpose::Blocks { peer, first } => self.send_blocks(peer, first, records),
             Purpose::Replay => replica.repair.take_records(records, now),
             Purpose::Proof => replica.prover.take_blocks(blocks()),
-            Purpose::Verification => self.take_verified(records, now),
+            Purpose::Verification(record) => self.take_verified(record, records, now),
+            Purpose::Survey => {
+                if let Some(survey) = &mut replica.survey {
+                    survey.take_records(records, now);
+                }
+            }
+            Purpose::Export(id) => self.finish_export(id, &records),
         }
     }
 
@@ -182,6 +192,10 @@ impl LedgerService {
             if let Some(bft) = &mut replica.bft {
                 bft.handle_checkpoint(sequence, digest);
             }
+        }
+        self.free_pruned();
+        if self.warnings > 0 {
+            self.warn_of_space();
         }
         self.finish_handover(now);
     }

@@ -5,21 +5,24 @@ mod clients;
 mod flood;
 mod members;
 mod proofs;
+mod pruning;
 mod reads;
 mod repair;
 mod room;
+mod searches;
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use base::{ClusterId, Duration, LogIndex, Prng};
+use base::{ClusterId, Duration, Instant, LogIndex, Prng};
 use kvproto::Reply;
-use ledger::{Author, Exchange, SignedEntry};
+use ledger::{Author, Exchange, Nonce, SignedEntry};
 use pool::{PAGE_BYTES, Pool};
 use serde_json::Value;
-use service::Delivery;
 use service::testing::{Disk, id, identity_file as file};
+use service::{Delivery, RequestId, Service};
 
 use super::*;
+use crate::command::Command;
 
 /// 64 MiB.
 const SECTORS: u64 = 128 * 1024;
@@ -54,7 +57,7 @@ impl World {
             membership: service::Membership {
                 voters: (1..=4).map(id).collect(),
                 retired: vec![],
-                version: VERSION,
+                version: EXPIRY_VERSION,
             },
             loss: None,
             nodes: (0..4).map(|_| None).collect(),
@@ -202,7 +205,10 @@ impl World {
                         let before = self.replies.insert(id, response.into_redis());
                         assert!(before.is_none(), "one answer");
                     }
-                    Effect::Signing(_) | Effect::Defer(_) | Effect::Exhausted(..) => {}
+                    Effect::Signing(_)
+                    | Effect::Defer(_)
+                    | Effect::Relieved(_)
+                    | Effect::Exhausted(..) => {}
                     Effect::Warn(_, text) => self.notes.push(format!("{from}: {text}")),
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                     other => panic!("it uses no other log, service or connection: {other:?}"),

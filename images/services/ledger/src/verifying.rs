@@ -61,6 +61,18 @@ impl LedgerService {
         });
     }
 
+    /// Begins a running verification again, because its records may be gone.
+    pub(super) fn restart_verification(&mut self, now: Instant) {
+        if self
+            .replica
+            .as_mut()
+            .and_then(|it| it.verification.take_if(|it| !it.is_over()))
+            .is_some()
+        {
+            self.begin_verification(true, now);
+        }
+    }
+
     pub(super) fn verification_due(&self) -> Option<Instant> {
         self.replica.as_ref()?.verification.as_ref()?.due
     }
@@ -78,16 +90,20 @@ impl LedgerService {
         if next > self.entries.store.status().durable_last.0 {
             one.due = Some(now + EVERY);
         } else {
-            self.read_entries(next..next + 1, Purpose::Verification);
+            self.read_entries(next..next + 1, Purpose::Verification(next));
         }
     }
 
     /// Verifies the record that was read; there is none if it is damaged.
-    pub(super) fn take_verified(&mut self, records: Vec<Stored>, now: Instant) {
+    pub(super) fn take_verified(&mut self, record: u64, records: Vec<Stored>, now: Instant) {
         let Some(one) = self.replica.as_mut().and_then(|replica| replica.verification.as_mut())
         else {
             return;
         };
+        // The read of a verification that has begun again.
+        if one.due.is_some() || one.order.front().is_none_or(|it| it.start != record) {
+            return;
+        }
         let verified = match records.first() {
             Some(record) => one.verifier.take(record.kind, &record.payload),
             None => Err(one.verifier.damaged()),

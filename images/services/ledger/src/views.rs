@@ -1,6 +1,6 @@
 //! Reports about the ledger, for the shell, HTTP and Redis.
 
-use base::NodeId;
+use base::{Instant, NodeId, limits};
 use bft::{Sequence, VoterSet};
 use service::Response;
 use shell::{Listing, Record, Report, Value};
@@ -19,9 +19,11 @@ pub(super) enum View {
 }
 
 impl LedgerService {
-    pub(super) fn show_view(&self, view: View) -> Response {
+    pub(super) fn show_view(&self, view: View, now: Instant) -> Response {
         let report = match view {
-            View::Status => Some(Report::Record(self.show_status())),
+            View::Status => Some(Report::Record(
+                self.show_status().with("seconds_left", self.seconds_left(now)),
+            )),
             View::Views => self.show_views().map(Report::Record),
             View::Consensus => self.show_consensus().map(Report::Listing),
             View::Checkpoints => self.show_checkpoints().map(Report::Listing),
@@ -57,7 +59,20 @@ impl LedgerService {
             .with("low_watermark", number(|status| status.low.0))
             .with("high_watermark", number(|status| status.high.0))
             .with("entries", ledger.map(ledger::Ledger::length))
+            .with("client_keys", ledger.map(|ledger| ledger.clients() as u64))
+            .with("client_keys_max", limits::LEDGER_CLIENTS_MAX as u64)
+            .with("next_expiry", ledger.map(ledger::Ledger::next_expiry))
             .with("stored", replica.map(|it| Value::text(it.history.durable())))
+            .with("pruned", replica.map(|it| it.history.pruned_entries()))
+            .with(
+                "archive",
+                replica.and_then(|it| Some(Value::text(&it.history.pruned()?.prefix.place))),
+            )
+            .with(
+                "pruning",
+                replica.and_then(|it| Some(Value::text(it.survey.as_ref()?.describe()))),
+            )
+            .with("witnesses", self.witnessing.describe().map(Value::text))
             .with("missing_blocks", replica.map(super::Participant::missing_blocks))
             .with("damaged_records", replica.map(|it| it.history.catalog.damaged().len() as u64))
             .with("fetched_blocks", replica.map(|it| it.repair.fetched))
@@ -77,6 +92,7 @@ impl LedgerService {
             .with("disk_bytes_free", self.free_bytes())
             .with("signed_bytes_used", signed.body_bytes_used)
             .with("signed_bytes", signed.body_bytes)
+            .with("entries_left", self.entries_left())
     }
 
     /// The IDs of these replicas, or null if there are none.

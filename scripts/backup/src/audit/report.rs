@@ -33,6 +33,12 @@ pub fn to_text(audit: &Audit) -> String {
             Vec::from_iter(epoch.change.members.keys.iter().map(|(node, _)| node.to_string()));
         line(format!("after entry {} the replicas are {}", epoch.entries, nodes.join(", ")));
     }
+    if audit.pruned() > 0 {
+        line(format!(
+            "the entries up to {} are not here: a quorum has signed their summary",
+            audit.pruned()
+        ));
+    }
     if chain.absent > 0 {
         line(format!("{} replaced by a verified state", blocks(chain.absent)));
     }
@@ -69,6 +75,7 @@ pub fn to_json(audit: &Audit) -> Value {
         "checkpoints": chain.checkpoints,
         "changes": members["changes"],
         "absent": chain.absent,
+        "pruned": audit.pruned(),
         "head": chain.head.to_string(),
         "headers_from_copies": audit.remarks.headers_from_copies,
         "torn_records": audit.remarks.torn,

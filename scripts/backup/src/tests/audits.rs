@@ -290,7 +290,7 @@ fn change_certificate(archived: &mut Archived, change: impl Fn(&mut QuorumCertif
     match archived {
         Archived::Decision { decision, .. } => change(Arc::make_mut(&mut decision.certificate)),
         Archived::Checkpoint(certificate) => change(Arc::make_mut(certificate)),
-        Archived::State { .. } | Archived::Void(_) => panic!("there is none"),
+        Archived::State { .. } | Archived::Void(_) | Archived::Pruned(_) => panic!("there is none"),
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a backup contains, as text and as JSON.
 
-use backup::Manifest;
+use backup::{LedgerSummary, Manifest};
 use hostkit::text;
 use serde_json::{Value, json};
 
@@ -37,8 +37,9 @@ pub(super) fn contents(manifest: &Manifest) -> String {
         counted(it.containers, "container", "containers"),
         counted(manifest.images.len() as u64, "image", "images"),
     );
-    for end in manifest.ledgers.iter().rev().map(|ledger| &ledger.end) {
-        let entries = counted(end.entries, "entry", "entries");
+    for LedgerSummary { end, pruned, .. } in manifest.ledgers.iter().rev() {
+        let mut entries = counted(end.entries, "entry", "entries");
+        entries.extend((*pruned > 0).then(|| format!(" (up to {pruned} only in an archive)")));
         text += &match end.cluster == manifest.cluster {
             true => format!("  ledger      {entries}, head {}\n", end.head),
             false => format!("  old ledger  {entries} of cluster {}\n", end.cluster),

@@ -24,6 +24,8 @@ pub(crate) struct Replicas<'a> {
     pub(crate) running: BTreeSet<u16>,
     /// How full the ledger is on the fullest of their disks, if any of them tells.
     used_percent: Option<u64>,
+    /// The fewest entries for which one has room, and the seconds until those have arrived.
+    room: Option<(u64, Option<u64>)>,
 }
 
 /// What the nodes have to be told about the ledger when one of them is removed.
@@ -43,6 +45,7 @@ impl<'a> Replicas<'a> {
         let mut running = BTreeSet::new();
         let mut latest = None;
         let mut used_percent = None;
+        let mut room = None;
         for status in
             nodes.iter().filter(|it| cluster.description().has_key(it.node) && !it.health.is_out())
         {
@@ -51,6 +54,9 @@ impl<'a> Replicas<'a> {
             let ledger = status.raft.as_ref().and_then(ask).unwrap_or_default();
             latest = latest.max(ledger["number"].as_u64().zip(members(&ledger)));
             used_percent = used_percent.max(used_percent_of(&ledger));
+            let left =
+                ledger["entries_left"].as_u64().map(|it| (it, ledger["seconds_left"].as_u64()));
+            room = room.into_iter().chain(left).min();
             if ledger["state"] != "off" && !cluster.is_disk_lost(node) {
                 able.insert(node);
                 running.extend((status.is_running()).then_some(node));
@@ -61,7 +67,7 @@ impl<'a> Replicas<'a> {
         let is_dynamic = cluster.description().has_dynamic_ledger();
         let able = &able & &all;
         let running = &running & &all;
-        Some(Replicas { cluster, founders, is_dynamic, all, able, running, used_percent })
+        Some(Replicas { cluster, founders, is_dynamic, all, able, running, used_percent, room })
     }
 
     pub(crate) fn quorum(&self) -> usize {
@@ -158,8 +164,10 @@ impl<'a> Replicas<'a> {
     pub(crate) fn shortage(&self) -> Option<String> {
         let percent = self.used_percent.filter(|percent| *percent >= WARNING_PERCENT)?;
         Some(format!(
-            "the ledger is {percent} % full; {}",
-            self.cluster.advice(Advice::EnlargeLedger)
+            "the ledger is {percent} % full{}; {}. To move old entries to files, run '{}'",
+            self.room.map(in_words).unwrap_or_default(),
+            self.cluster.advice(Advice::EnlargeLedger),
+            self.cluster.command("archive DIR --prune")
         ))
     }
 
@@ -175,6 +183,8 @@ impl<'a> Replicas<'a> {
             "has_quorum": self.running.len() >= self.quorum(),
             "problem": self.problem(),
             "used_percent": self.used_percent,
+            "entries_left": self.room.map(|(entries, _)| entries),
+            "seconds_left": self.room.and_then(|(_, seconds)| seconds),
         })
     }
 
@@ -194,6 +204,18 @@ impl<'a> Replicas<'a> {
         };
         format!("To get new replicas, {advice}")
     }
+}
+
+/// The room that is left, as a clause.
+fn in_words((entries, seconds): (u64, Option<u64>)) -> String {
+    let time = match seconds {
+        _ if entries == 0 => return String::new(),
+        None => return format!(", with room for about {entries} entries"),
+        Some(seconds @ ..7_200) => format!("{} min", seconds / 60),
+        Some(seconds @ ..172_800) => format!("{} hours", seconds / 3_600),
+        Some(seconds) => format!("{} days", seconds / 86_400),
+    };
+    format!(", with room for about {entries} entries, or {time} at the present rate")
 }
 
 fn quorum_of(replicas: usize) -> usize {
@@ -226,7 +248,16 @@ mod tests {
         ));
         let [able, running] = [able, running].map(|nodes| nodes.iter().copied().collect());
         let all = (1..=4).collect();
-        Replicas { cluster, founders: 4, is_dynamic: false, all, able, running, used_percent: None }
+        Replicas {
+            cluster,
+            founders: 4,
+            is_dynamic: false,
+            all,
+            able,
+            running,
+            used_percent: None,
+            room: None,
+        }
     }
 
     #[test]
@@ -236,6 +267,10 @@ mod tests {
             Replicas { used_percent: used_percent_of(&ledger), ..of_four(&[], &[]) }.shortage()
         };
         assert!(shortage(75, Some(25)).unwrap().contains("is 75 % full"));
+        assert_eq!(
+            in_words((900, Some(9_000))),
+            ", with room for about 900 entries, or 2 hours at the present rate"
+        );
         assert!(shortage(9, Some(0)).unwrap().contains("up --disk-size 32'"));
         for (used, free) in [(74, Some(26)), (0, Some(0)), (u64::MAX, Some(1)), (99, None)] {
             assert_eq!(shortage(used, free), None);

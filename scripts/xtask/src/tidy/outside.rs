@@ -8,7 +8,10 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("aes-gcm", "tls"),
-    ("base64ct", "tls acme backup bootdisk etcd protobuf ledger-service export oci coterie vm"),
+    (
+        "base64ct",
+        "tls acme backup bootdisk etcd protobuf ledger ledger-service export oci coterie vm",
+    ),
     ("bitflags", "smoltcp-patched"),
     ("byteorder", "smoltcp-patched"),
     ("cfg-if", "smoltcp-patched"),
@@ -41,7 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("serde_path_to_error", "sched meshconfig"),
     ("sha1_smol", "lua"),
     ("sha2", "crypto"),
-    ("siphasher", "sessions keyspace kv netio"),
+    ("siphasher", "sessions keyspace kv ledger netio"),
     ("smoltcp", "net netio pktgen gateway smoltcp-patched"),
     ("snow", "crypto"),
     ("spin", "pool base tls crypto heap mailbox platform pktgen telemetry wasm"),

@@ -17,6 +17,16 @@ pub(super) fn run(bytes: &[u8]) {
     if let Some(change) = ledger::Change::read(&[b"cot-next", &bytes[..]].concat()) {
         assert_eq!(change.seal()[8..], bytes, "{change:?}");
     }
+    if let Some(consent) = ledger::Consent::read(&[b"cot-once", &bytes[..]].concat()) {
+        assert_eq!(consent.seal()[8..], bytes, "{consent:?}");
+    }
+    if let Some(pruning) = ledger::PruneRequest::read(&[b"cot-trim", &bytes[..]].concat()) {
+        assert_eq!(pruning.seal()[8..], bytes, "{pruning:?}");
+    }
+    if let Ok(text) = str::from_utf8(&bytes) {
+        assert!(ledger::Tile::parse(text).is_none_or(|tile| tile.subtrees().count() <= 256));
+        assert!(ledger::NoteKey::parse(text).is_none_or(|key| text.starts_with(&key.name)));
+    }
     if let Some(Ok(archived)) =
         bytes.first().map(|kind| ledger::Archived::decode(*kind, &bytes.slice(1..)))
     {

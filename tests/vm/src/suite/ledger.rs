@@ -52,7 +52,30 @@ pub fn survives(world: &mut World) -> Result<()> {
     append_again(&cluster, 3, "after the power failure", &mut entries)?;
     check(&cluster, &NODES, &entries)?;
     fast_path_returns(&cluster, &mut entries)?;
+    searches(&cluster)?;
     refusals(&cluster)
+}
+
+/// Entries are found by their digest and by their time. A query that is not understood is no answer.
+fn searches(cluster: &Cluster) -> Result<()> {
+    let digest = crypto::Digest::of(b"posted");
+    let found = cluster.json(1, &format!("/v1/ledger?digest={digest}"))?["entries"][0].take();
+    ensure!(found["seq"] == 5, "{found}");
+    let page = cluster.json(4, &format!("/v1/ledger?since={}&from=5&limit=2", found["time_ms"]))?;
+    ensure!(page["entries"][0] == found && page["next"] == 7, "{page}");
+    for (query, expected) in [
+        (format!("digest={digest}&from=6"), 404),
+        (format!("digest={digest}&since=1"), 400),
+        (format!("digest={digest}0"), 400),
+        (format!("hash={digest}"), 400),
+        ("digest=".into(), 400),
+        ("since=yesterday".into(), 400),
+        ("since=1&wait=1".into(), 400),
+    ] {
+        let (status, text) = cluster.page(2, &format!("/v1/ledger?{query}"))?;
+        ensure!(status == expected, "{query}: {status} {text}");
+    }
+    Ok(())
 }
 
 /// The fast path needs prompt votes of all four, which a node that has just started may not give.

@@ -107,6 +107,9 @@ pub const AREAS: &[Area] = &[
     ]},
     Area { name: "ledger", summary: "the ledger, its replicas and malicious nodes", tests: &[
         default("ledger", 120, ledger::survives),
+        default("ledger-pruned", 120, ledger_archives::pruned),
+        full("ledger-endless", 1200, ledger_archives::endless).uses(&[CLIENTS]),
+        full("ledger-witnessed", 400, ledger_witnesses::witnessed).uses(&[TLOG]),
         full("ledger-damaged", 120, ledger_disks::damaged),
         full("ledger-reads", 120, ledger_members::reads).uses(&[CLIENTS]),
         full("ledger-grown", 180, ledger_disks::grown),

@@ -214,11 +214,26 @@ pub const LEDGER_SIGNED_IN_FLIGHT_MAX: usize = 8;
 /// later are rejected.
 pub const LEDGER_CLIENTS_MAX: usize = 1024;
 
+/// An expiring request stays valid while so many others are executed, if it has the expiry that a node
+/// offers.
+pub const LEDGER_EXPIRY_AHEAD: u64 = 4_096;
+
+/// How far ahead an expiry may be, and thus how many expiring requests the state has. The excess allows for a
+/// node that is behind the one that has offered the expiry. This is part of the format.
+pub const LEDGER_EXPIRY_AHEAD_MAX: u64 = 5_120;
+
 /// Maximum number of blocks that a node fetches from another at once.
 pub const LEDGER_FETCH_MAX_BLOCKS: u8 = 32;
 
 /// Maximum total size of the blocks that a node fetches at once; a single larger block is sent alone.
 pub const LEDGER_FETCH_MAX_BYTES: usize = 64 * 1024;
+
+/// Maximum size of what replaces the pruned blocks: the state, and about 100 bytes for each replica of each
+/// epoch.
+pub const LEDGER_PREFIX_MAX_BYTES: usize = 1024 * 1024;
+
+/// Maximum length of the text that says where the archive is.
+pub const LEDGER_PLACE_MAX_BYTES: usize = 256;
 
 /// Default number of entries in the response to a range query.
 pub const LEDGER_PAGE_ENTRIES: u64 = 100;
@@ -229,12 +244,16 @@ pub const LEDGER_PAGE_MAX_ENTRIES: u64 = 1_000;
 /// The response to a range query gets no further entry once the text of its entries has this size.
 pub const LEDGER_PAGE_BYTES: usize = 128 * 1024;
 
+/// The memory of the index for searches on a node of 64 MiB, which is 20 bits for each of a million entries.
+pub const LEDGER_LOOKUP_BYTES: usize = 2_560 * 1024;
+
 /// How long a read waits for an entry that the node does not have yet.
 pub const LEDGER_READ_WITHIN_MS: u64 = 2_000;
 
 /// Interval at which `bft verify` reads and verifies the records of the ledger.
 pub const LEDGER_VERIFY_EVERY_MS: u64 = 5;
 
+const _: () = assert!(LEDGER_PREFIX_MAX_BYTES + 4096 <= super::ENTRY_PAYLOAD_MAX_BYTES);
 const _: () = assert!(LEDGER_ENTRY_MAX_BYTES <= LEDGER_REQUEST_MAX_BYTES);
 // A request has a length in front of each entry, a header and a signature.
 const _: () = assert!(

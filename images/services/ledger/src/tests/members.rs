@@ -30,7 +30,7 @@ impl World {
             .for_each(|it| it.handle_membership(&self.membership, self.now));
     }
 
-    fn add(&mut self) -> u16 {
+    pub(super) fn add(&mut self) -> u16 {
         self.nodes.push(None);
         self.disks.push(Disk::default());
         let node = self.nodes.len() as u16;
@@ -64,7 +64,7 @@ impl World {
         running.all(|it| it.keyring.nodes() == nodes && it.bft().is_some())
     }
 
-    fn expect_replicas(&mut self, nodes: &[u16]) {
+    pub(super) fn expect_replicas(&mut self, nodes: &[u16]) {
         let began = self.now;
         while !self.has_replicas(nodes) {
             assert!(self.now.since(began).as_millis() < 20_000, "{nodes:?} {:#?}", self.notes);
