@@ -1850,6 +1850,7 @@ components:
         entries_left: {type: integer, nullable: true}
         seconds_left: {type: integer, nullable: true}
         witnesses: {type: string, nullable: true}
+        inherited: {type: integer, nullable: true}
         next_expiry: {type: integer, nullable: true}
         missing_blocks: {type: integer, nullable: true}
         damaged_records: {type: integer, nullable: true}
@@ -1938,6 +1939,9 @@ components:
       type: object
       required: [changes]
       properties:
+        cluster: {type: string}
+        members: {type: object, additionalProperties: {type: string}}
+        continues: {type: array, items: {type: object}}
         changes:
           type: array
           items:

@@ -73,8 +73,31 @@ def require_quorum(group: Group, kind: int, number: int, digest: bytes, signatur
         require(is_signed(group.members[node], statement, signature), f"node {node} has not signed it")
 
 
+def trace_ledgers(keys: Json, changes: Json | None) -> list[Json]:
+    """The ledgers that continue each other, the current one last. The keys may be those of any of them."""
+    if not changes or "continues" not in changes:
+        return [keys]
+    ledgers: list[Json] = [*changes["continues"], changes]
+    founders = [group_of(it, None, 0) for it in ledgers]
+    require(group_of(keys, None, 0) in founders, "the keys are those of another ledger")
+    trusted = founders.index(group_of(keys, None, 0))
+    for index, old in enumerate(ledgers[:-1]):
+        end, size = bytes.fromhex(old["root"]) + bytes.fromhex(old["head"]), old["entries"]
+        require(len(old["root"]) == len(old["head"]) == 64, "a digest has 32 bytes")
+        accepted = sha256(b"continues" + end + founders[index].digest).digest()
+        require_quorum(founders[index + 1], 9, size, accepted, old["acceptance"]["signatures"])
+        last = group_of(old, old, len(old["changes"]))
+        if old["endorsement"] is None:
+            require(index < trusted, f"the replicas of cluster {old['cluster']} have not endorsed its successor")
+        else:
+            endorsed = b"continued; later entries may exist" + end + founders[index + 1].digest
+            require_quorum(last, 10, size, sha256(endorsed).digest(), old["endorsement"]["signatures"])
+    return ledgers
+
+
 def verify(proof, keys, changes=None):
     """Returns the entry, who signed for it, and the batch, view and members that decided it."""
+    *earlier, keys = trace_ledgers(keys, changes)
     group, members = group_of(keys, changes, proof.get("epoch", 0))
     members = list(members.items())
 
@@ -84,15 +107,20 @@ def verify(proof, keys, changes=None):
     entry = bytes.fromhex(proof["entry_hex"])
     require(entry in entries, "the entry is not in the request")
     require(proof["entry"] is None or proof["entry"].encode() == entry, "entry and entry_hex differ")
+    # Epoch 0 of a ledger that continues others has their requests, which were signed for one of their groups.
+    is_inherited = earlier and proof.get("epoch", 0) == 0
     if isinstance(author, int):
-        require(author in dict(members), f"node {author} is not a member")
-        key, scope, phase, signed = dict(members)[author], group, 1, request[:-64]
+        old_groups = [group_of(it, it, epoch) for it in earlier for epoch in range(len(it["changes"]) + 1)]
+        groups = old_groups if is_inherited else [Group(group, dict(members))]
+        scopes = [(it.members[author], it.digest) for it in groups if author in it.members]
+        require(scopes, f"node {author} is not a member")
+        phase, signed = 1, request[:-64]
     else:
-        key, scope, phase, signed = author, group_of(keys, None, 0).digest, 2, entry
-        if request[42:44] == bytes(2):
-            phase = 6  # The serial is an expiry.
-    statement = b"cot-led\x01" + scope + struct.pack("<BQQ", phase, 0, serial) + sha256(signed).digest()
-    require(is_signed(key, statement, request[-64:]), "the signature of the author is not valid")
+        scopes = [(author, group_of(it, None, 0).digest) for it in (earlier if is_inherited else [keys])]
+        phase, signed = 6 if request[42:44] == bytes(2) else 2, entry  # With 6, the serial is an expiry.
+    rest = struct.pack("<BQQ", phase, 0, serial) + sha256(signed).digest()
+    is_good = any(is_signed(key, b"cot-led\x01" + scope + rest, request[-64:]) for key, scope in scopes)
+    require(is_good, "the signature of the author is not valid")
 
     # 2. The request is in the batch.
     digests, place = [bytes.fromhex(digest) for digest in proof["batch"]["requests"]], proof["batch"]["place"]

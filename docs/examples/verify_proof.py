@@ -14,7 +14,16 @@ from base64 import b64decode
 from datetime import UTC, datetime
 from hashlib import sha256
 
-from verify_certificate import MALFORMED, Invalid, Json, group_of, is_signed, require, require_quorum
+from verify_certificate import (
+    MALFORMED,
+    Invalid,
+    Json,
+    group_of,
+    is_signed,
+    require,
+    require_quorum,
+    trace_ledgers,
+)
 
 
 def verify(proof: Json, keys: Json, members: Json | None = None, earlier: Json | None = None) -> list[Json]:
@@ -24,7 +33,8 @@ def verify(proof: Json, keys: Json, members: Json | None = None, earlier: Json |
     require(shown, "it is empty")
     certificate = proof["certificate"]
     size, root = certificate["size"], digest(certificate["root"])
-    require_quorum(group_of(keys, members, certificate["epoch"]), 3, size, root, certificate["signatures"])
+    ledgers = trace_ledgers(keys, members)
+    require_quorum(group_of(ledgers[-1], members, certificate["epoch"]), 3, size, root, certificate["signatures"])
 
     # The hashes of subtrees by their first and last position, beginning with the leaves.
     known = {(it["seq"], it["seq"]): leaf(it) for it in shown}
@@ -47,12 +57,12 @@ def verify(proof: Json, keys: Json, members: Json | None = None, earlier: Json |
         require(any(it["seq"] == end for it in shown), f"it must show position {end}")
         require(subtree(1, end) == before, "the ledger does not extend the earlier one")
     if "entries" in proof:
-        verify_entries(proof, group_of(keys, None, 0).digest)
+        verify_entries(proof, ledgers)
         return shown
     return [{name: it[name] for name in ("seq", "digest", "time_ms")} for it in shown]
 
 
-def verify_entries(proof: Json, founders: bytes) -> None:
+def verify_entries(proof: Json, ledgers: list[Json]) -> None:
     """Checks that the contents and their authors lead to the digests."""
     head = digest(proof["previous"])
     for it in proof["entries"]:
@@ -62,7 +72,8 @@ def verify_entries(proof: Json, founders: bytes) -> None:
             author = b"\0\0" + digest(it["client"])
             require(("sequence" in it) != ("expiry" in it), "an entry has a sequence or an expiry")
             kind, number = (2, it["sequence"]) if "sequence" in it else (6, it["expiry"])
-            signed = b"cot-led\1" + founders + struct.pack("<BQQ", kind, 0, number)
+            ledger = next((old for old in ledgers[:-1] if it["seq"] <= old["entries"]), ledgers[-1])
+            signed = b"cot-led\1" + group_of(ledger, None, 0).digest + struct.pack("<BQQ", kind, 0, number)
             is_good = is_signed(author[2:], signed + sha256(entry).digest(), bytes.fromhex(it["signature"]))
             require(is_good, f"the client has not signed entry {it['seq']}")
         else:
@@ -98,6 +109,11 @@ def main() -> int:
         return 1
     certificate = proof["certificate"]
     print(f"valid: the replicas of epoch {certificate['epoch']} have signed up to {certificate['size']}")
+    for old in (members or {}).get("continues", []):
+        verdict = "endorsed by its replicas; later entries may exist there"
+        if old["endorsement"] is None:
+            verdict = "NOT endorsed by its replicas; only the new keys say so"
+        print(f"goes on from the ledger of cluster {old['cluster']} after entry {old['entries']}: {verdict}")
     for it in shown:
         time = it["time_ms"] and datetime.fromtimestamp(it["time_ms"] // 1000, UTC).isoformat()
         content = repr(b64decode(it["entry_base64"])) if "entry_base64" in it else it["digest"]

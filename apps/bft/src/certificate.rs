@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use base::codec::{Codec, DecodeError, Reader, Writer};
-use crypto::{Digest, Hasher, Keyring, Signature, Signed, Statement};
+use crypto::{Digest, Hasher, Keyring, Signature, Signed, SigningKey, Statement};
 
 use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
 use crate::quorum::Quorums;
@@ -46,6 +46,29 @@ pub struct QuorumCertificate {
 }
 
 impl QuorumCertificate {
+    /// The certificate of a decision in view 0, for an owner who writes a ledger before any replica runs. The
+    /// keys are given with their slots, in ascending order.
+    pub fn commit(
+        keyring: &Keyring,
+        keys: &[(usize, &SigningKey)],
+        sequence: Sequence,
+        digest: Digest,
+    ) -> QuorumCertificate {
+        let (phase, view) = (PhaseState::Commit, ViewNumber(0));
+        let signers = VoterSet(keys.iter().map(|(slot, _)| 1 << slot).sum());
+        let sign = |(slot, key): &(usize, &SigningKey)| {
+            key.sign(&vote(keyring, phase, view, sequence, digest, *slot))
+        };
+        QuorumCertificate {
+            phase,
+            view,
+            sequence,
+            digest,
+            signers,
+            signatures: keys.iter().map(sign).collect(),
+        }
+    }
+
     /// Whether it proves a decision: a quorum has committed, or a fast quorum has prepared.
     pub fn is_decision(&self, quorums: Quorums) -> bool {
         match self.phase {

@@ -28,6 +28,10 @@ pub enum Subject<'a> {
     Expiries,
     /// The [`crate::Prefix`] with this digest replaces its blocks.
     Pruning(Digest),
+    /// This ledger continues a [`crate::Predecessor`] after so many entries.
+    Acceptance(u64, Digest),
+    /// Another ledger continues this one after so many entries.
+    Continuation(u64, Digest),
 }
 
 impl Subject<'_> {
@@ -39,6 +43,8 @@ impl Subject<'_> {
             Subject::Invitation(node, key) => (5, node.get().into(), Digest(key)),
             Subject::Expiries => (7, 0, Digest::default()),
             Subject::Pruning(prefix) => (8, 0, prefix),
+            Subject::Acceptance(entries, digest) => (9, entries, digest),
+            Subject::Continuation(entries, digest) => (10, entries, digest),
         };
         Statement { protocol: PROTOCOL, group: keyring.group(), phase, view: 0, sequence, digest }
     }

@@ -24,6 +24,7 @@
 
 extern crate alloc;
 
+mod ancestry;
 mod archive;
 mod catalog;
 mod change;
@@ -42,6 +43,7 @@ mod tlog;
 mod tree;
 mod verifier;
 
+pub use ancestry::{Ancestry, Predecessor};
 pub use archive::Archived;
 pub use catalog::{Catalog, Extent};
 pub use change::{Change, Epoch, Members};

@@ -10,6 +10,7 @@ use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
 
+use crate::ancestry::{Ancestry, Predecessor};
 use crate::change::{Change, Epoch};
 use crate::decision::Decision;
 use crate::expiry::{Consent, Expiries};
@@ -21,6 +22,8 @@ const VERSION: u8 = 2;
 const VERSION_WITH_EPOCH: u8 = 3;
 /// This one has the expiring requests, followed by a snapshot of one of the other formats.
 const VERSION_WITH_EXPIRIES: u8 = 4;
+/// This one has the ancestry, followed by a snapshot of one of the other formats.
+const VERSION_WITH_ANCESTRY: u8 = 5;
 
 /// The state of the ledger after a number of batches: the end of the hash chain, and which requests of each
 /// author were executed. It does not contain the entries, only the head that commits to them.
@@ -35,6 +38,7 @@ pub struct Ledger {
     clients: BTreeMap<[u8; KEY_BYTES], Serials>,
     /// `None` until a quorum has consented.
     expiries: Option<Expiries>,
+    ancestry: Option<Arc<Ancestry>>,
 }
 
 /// The head at a position, computed from the previous head and the entry.
@@ -95,7 +99,17 @@ impl Ledger {
         let applied = Sequence(0);
         let head = Digest::default();
         let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
-        Ledger { keyring, epoch: None, applied, length: 0, head, gateways, clients, expiries: None }
+        Ledger {
+            keyring,
+            epoch: None,
+            applied,
+            length: 0,
+            head,
+            gateways,
+            clients,
+            expiries: None,
+            ancestry: None,
+        }
     }
 
     /// Whether a request with this author and serial would be executed now.
@@ -150,6 +164,28 @@ impl Ledger {
         self.clients.len()
     }
 
+    /// The ledgers that this one continues, the oldest first.
+    pub fn predecessors(&self) -> &[Predecessor] {
+        self.ancestry.as_ref().map_or(&[], |ancestry| &ancestry.0)
+    }
+
+    /// The number of entries that it takes over from them.
+    pub fn inherited(&self) -> u64 {
+        self.predecessors().last().map_or(0, |it| it.entries)
+    }
+
+    /// Whether the next block is one that only the owner can write, because it belongs to the beginning of a
+    /// ledger that continues another.
+    pub fn is_inheriting(&self) -> bool {
+        self.ancestry.is_some() && self.epoch.is_none()
+    }
+
+    /// Takes over the first entries without their blocks.
+    pub(crate) fn skip_to(&mut self, length: u64, head: Digest) {
+        self.length = length;
+        self.head = head;
+    }
+
     /// Whether a quorum has consented to expiring requests.
     pub fn accepts_expiries(&self) -> bool {
         self.expiries.is_some()
@@ -194,11 +230,16 @@ impl Ledger {
         self.applied = sequence;
         let mut executed = Vec::new();
         for (index, (bytes, digest)) in batch.requests().iter().zip(batch.digests()).enumerate() {
-            let request = match is_verified(digest) {
+            // Inherited requests are signed for other groups. The head after the last one vouches for them.
+            let request = match self.is_inheriting() || is_verified(digest) {
                 true => Request::read(bytes).ok(),
                 false => Request::open(bytes, &self.keyring),
             };
             executed.extend(request.and_then(|request| self.execute(index, request)));
+        }
+        if sequence.0 == 1 && executed.is_empty() {
+            let ancestry = batch.requests().first().and_then(|request| Ancestry::read(request));
+            self.ancestry = ancestry.filter(|it| it.verify(&self.keyring)).map(Arc::new);
         }
         if self.expiries.is_none() && Consent::is_in(batch, &self.keyring) {
             self.expiries = Some(Expiries::default());
@@ -234,16 +275,25 @@ impl Ledger {
 
     fn execute(&mut self, index: usize, request: Request) -> Option<Executed> {
         let Request { author, serial, entries } = request;
+        match self.is_inheriting() {
+            true => (self.length < self.inherited()).then_some(())?,
+            false => self.admit(author, serial)?,
+        }
+        let first = self.length + 1;
+        let previous = self.head;
+        let heads = entries.iter().map(|entry| self.append(author, entry)).collect();
+        Some(Executed { author, serial, index, first, previous, heads })
+    }
+
+    /// Notes that a request is executed, unless it must not be.
+    fn admit(&mut self, author: Author, serial: u64) -> Option<()> {
         self.judge(author, serial).ok()?;
         match author {
             Author::Gateway(id) => _ = self.gateways.entry(id).or_default().admit(serial),
             Author::Client(key) => _ = self.clients.entry(key).or_default().admit(serial),
             Author::Once { .. } => self.expiries.as_mut()?.admit(author.fingerprint(serial)?),
         }
-        let first = self.length + 1;
-        let previous = self.head;
-        let heads = entries.iter().map(|entry| self.append(author, entry)).collect();
-        Some(Executed { author, serial, index, first, previous, heads })
+        Some(())
     }
 
     fn append(&mut self, author: Author, entry: &[u8]) -> Digest {
@@ -257,6 +307,9 @@ impl Ledger {
     pub fn snapshot(&self) -> Bytes {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
+        if let Some(ancestry) = &self.ancestry {
+            ancestry.write(writer.u8(VERSION_WITH_ANCESTRY));
+        }
         if let Some(expiries) = &self.expiries {
             expiries.write(writer.u8(VERSION_WITH_EXPIRIES));
         }
@@ -283,7 +336,11 @@ impl Ledger {
     /// If the snapshot is invalid.
     pub fn restore(bytes: &[u8], keyring: Keyring) -> Result<Ledger, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let (expiries, version) = match reader.u8()? {
+        let (ancestry, version) = match reader.u8()? {
+            VERSION_WITH_ANCESTRY => (Some(Codec::read(&mut reader)?), reader.u8()?),
+            version => (None, version),
+        };
+        let (expiries, version) = match version {
             VERSION_WITH_EXPIRIES => (Some(Expiries::read(&mut reader)?), reader.u8()?),
             version => (None, version),
         };
@@ -306,7 +363,7 @@ impl Ledger {
             reader.bytes(KEY_BYTES)?.try_into().map_err(|_| DecodeError)
         })?;
         reader.finish()?;
-        Ok(Ledger { keyring, epoch, applied, length, head, gateways, clients, expiries })
+        Ok(Ledger { keyring, epoch, applied, length, head, gateways, clients, expiries, ancestry })
     }
 }
 

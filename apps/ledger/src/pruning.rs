@@ -120,6 +120,19 @@ impl Prefix {
         Some(Replay { ledger: self.ledger(keyring)?, tree, leaves: self.leaves.clone() })
     }
 
+    /// The prefix with the same entries for a ledger that continues this one, given its state after the
+    /// [ancestry](crate::Ancestry), and the head after the entries.
+    #[must_use]
+    pub fn inherited(&self, mut heir: Ledger, head: Digest) -> Prefix {
+        heir.skip_to(self.entries, head);
+        Prefix {
+            block: heir.applied().0,
+            state: heir.snapshot().into(),
+            epochs: Vec::new(),
+            ..self.clone()
+        }
+    }
+
     /// The epochs that have begun within the blocks.
     pub fn past_epochs(&self) -> &[Arc<Epoch>] {
         &self.epochs[..self.epochs.partition_point(|it| it.after.0 <= self.block)]

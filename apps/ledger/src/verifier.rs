@@ -48,6 +48,9 @@ pub enum Flaw {
     /// The summary of the pruned blocks is invalid.
     #[error("no quorum has signed the summary of the pruned blocks")]
     Pruning,
+    /// The inherited entries are not those that were signed for.
+    #[error("the entries up to it are not those of the ledger that is continued")]
+    Ancestry,
 }
 
 /// The first block that does not verify.
@@ -140,6 +143,14 @@ impl Verifier {
         if is_clean && executed.len() != decision.batch.requests().len() {
             self.ledger = before;
             return Err(self.fault(block, Flaw::Requests));
+        }
+        if let Some(old) = self.ledger.predecessors().last()
+            && before.is_inheriting()
+            && !self.ledger.is_inheriting()
+            && (self.ledger.length(), self.ledger.head()) != (old.entries, old.head)
+        {
+            self.ledger = before;
+            return Err(self.fault(block, Flaw::Ancestry));
         }
         if block.0.is_multiple_of(limits::BFT_CHECKPOINT_EVERY) {
             self.remember(Digest::of(&self.ledger.snapshot()));

@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The ledger on {{ $labels.instance }} has less than 8 MiB of space left."
-          description: "Enlarge the disks."
+          description: "Archive and prune the ledger, or enlarge the disks."
 
   # The cluster works, but what runs on it does not.
   - name: coterie-applications

@@ -8,7 +8,7 @@ use base::codec::Codec;
 use base64ct::{Base64, Encoding};
 use crypto::Digest;
 use hex::FromHex;
-use ledger::{Archived, Decision, Leaves, Replay, Tree, leaf};
+use ledger::{Archived, Decision, Executed, Leaves, Ledger, Tree, leaf};
 use serde_json::{Value, json};
 
 use crate::archive::{ARCHIVE_MAGIC, Records, write_record};
@@ -104,45 +104,56 @@ pub fn verify_archive(
 
 /// Makes the compact proof of a pruned entry from archives, and from a node's proof of the first stored one.
 #[derive(Debug)]
-pub struct ArchiveProver<'a> {
-    keys: &'a Keys,
+pub struct ArchiveProver {
     position: u64,
     /// The number of pruned entries.
     pruned: u64,
-    replay: Option<Replay>,
+    /// `None` until an archive was read.
+    tree: Option<Tree>,
     /// Those around the position.
     leaves: Leaves,
     /// The entry as JSON, and the head before it.
     found: Option<(String, Digest)>,
 }
 
-impl<'a> ArchiveProver<'a> {
+impl ArchiveProver {
     /// A prover for a position from 1 to `pruned`.
-    pub fn new(keys: &'a Keys, position: u64, pruned: u64) -> ArchiveProver<'a> {
-        ArchiveProver { keys, position, pruned, replay: None, leaves: Leaves::new(), found: None }
+    pub fn new(position: u64, pruned: u64) -> ArchiveProver {
+        ArchiveProver { position, pruned, tree: None, leaves: Leaves::new(), found: None }
     }
 
     /// The position whose archive is needed next, if any.
     pub fn wanted(&self) -> Option<u64> {
-        let next = self.replay.as_ref().map_or(self.position, |it| it.ledger.length() + 1);
+        let next = self.tree.as_ref().map_or(self.position, |tree| tree.size() + 1);
         (next <= self.pruned).then_some(next)
     }
 
-    /// Reads the archive with the [wanted](Self::wanted) position.
+    /// Reads the archive with the [wanted](Self::wanted) position. It may be of a ledger that the current one
+    /// continues, and so comes with its own keys.
     ///
     /// # Errors
     /// If it is damaged, or lacks that position.
-    pub fn read(&mut self, file: impl Read) -> anyhow::Result<()> {
+    pub fn read(&mut self, keys: &Keys, file: impl Read) -> anyhow::Result<()> {
         let wanted = self.wanted();
+        let mut ledger = Ledger::new(keys.keyring.clone());
         let mut records = Records::open(file)?;
-        while let Some((kind, payload)) = records.read()? {
+        while let Some((kind, payload)) = records.read()?.filter(|_| self.wanted().is_some()) {
             match Archived::decode(kind, &payload)? {
-                Archived::Pruned(pruned) if self.replay.is_none() => {
-                    let replay = pruned.prefix.replay(&self.keys.keyring);
-                    self.replay = Some(replay.context("its beginning is damaged")?);
+                Archived::Pruned(pruned) => {
+                    let start =
+                        pruned.prefix.replay(&keys.keyring).context("its beginning is damaged")?;
+                    ledger = start.ledger;
+                    self.tree.get_or_insert(start.tree);
                 }
-                Archived::Decision { decision, .. } => self.take(&decision),
-                _ => {}
+                Archived::Decision { decision, .. }
+                    if decision.number() == ledger.applied().0 + 1 =>
+                {
+                    ledger
+                        .apply_stored(&decision, false)
+                        .iter()
+                        .for_each(|it| self.take(&decision, it));
+                }
+                _ => bail!("its blocks are out of order"),
             }
         }
         ensure!(
@@ -152,26 +163,21 @@ impl<'a> ArchiveProver<'a> {
         Ok(())
     }
 
-    fn take(&mut self, decision: &Decision) {
-        let replay = self.replay.get_or_insert_with(|| Replay::new(self.keys.keyring.clone()));
-        if decision.number() != replay.ledger.applied().0 + 1
-            || replay.ledger.length() >= self.pruned
-        {
-            return;
-        }
+    fn take(&mut self, decision: &Decision, request: &Executed) {
+        let tree = self.tree.get_or_insert_default();
         let around = Tree::tiles_of(&(self.position..self.position + 1));
-        for request in replay.take(decision, false) {
-            let mut previous = request.previous;
-            for (head, position) in request.heads.iter().zip(request.first..) {
-                if around.contains(&position) {
-                    self.leaves.insert(position, leaf(position, decision.batch.time_ms(), *head));
-                }
-                if position == self.position {
-                    let entry = ledger_service::compact_entry(decision, &request, position);
-                    self.found = entry.map(|entry| (entry, previous));
-                }
-                previous = *head;
+        let mut previous = request.previous;
+        for (head, position) in request.heads.iter().zip(request.first..) {
+            let hash = leaf(position, decision.batch.time_ms(), *head);
+            if position == tree.size() + 1 && position <= self.pruned {
+                tree.push(hash);
+                self.leaves.extend(around.contains(&position).then_some((position, hash)));
             }
+            if position == self.position && self.found.is_none() {
+                let entry = ledger_service::compact_entry(decision, request, position);
+                self.found = entry.map(|entry| (entry, previous));
+            }
+            previous = *head;
         }
     }
 
@@ -181,8 +187,8 @@ impl<'a> ArchiveProver<'a> {
     /// If the archives do not lead to the root in that answer.
     pub fn finish(self, answer: &Value) -> anyhow::Result<Value> {
         let ArchiveProver { position, leaves, .. } = self;
-        let (Replay { mut tree, .. }, (entry, previous)) =
-            self.replay.zip(self.found).context("no archive has the entry")?;
+        let (mut tree, (entry, previous)) =
+            self.tree.zip(self.found).context("no archive has the entry")?;
         let certificate = &answer["certificate"];
         let size = learn(&mut tree, answer).context("the proof of the node is malformed")?;
         let shown = position..position + 1;

@@ -36,6 +36,8 @@ pub struct Audit {
     pub stored: Vec<Range<u64>>,
     /// The verified changes of the replicas.
     pub epochs: Vec<std::sync::Arc<ledger::Epoch>>,
+    /// The ledgers whose entries it continues, the oldest first.
+    pub predecessors: Vec<ledger::Predecessor>,
     /// Damage that recovery could repair.
     pub remarks: Remarks,
     /// The first problem, if not everything is valid.
@@ -66,6 +68,7 @@ impl Audit {
             checkpoints: verifier.checkpoints(),
             absent: verifier.absent(),
         };
+        self.predecessors = ledger.predecessors().to_vec();
         self.epochs.clone_from(&chain.epochs);
         self.summary = Some(chain.summary());
         self.proof = chain.proof().map(String::from);

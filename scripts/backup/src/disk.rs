@@ -247,8 +247,12 @@ impl<'a> NodeDisk<'a> {
         &self,
         visit: impl FnMut(Record) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
+        Log::open(&mut self.overlay(), self.entries_location()?)?.visit(visit)
+    }
+
+    pub(crate) fn entries_location(&self) -> anyhow::Result<Location> {
         let [_, entries] = self.region.clone().context("the disk has no ledger")?.parts();
-        Log::open(&mut self.overlay(), Location::of_part(self.owner(), entries))?.visit(visit)
+        Ok(Location::of_part(self.owner(), entries))
     }
 
     /// The node's last vote in the ledger.

@@ -149,9 +149,12 @@ impl<R: Read + Seek> Backup<R> {
     /// # Errors
     /// If there is none, or it cannot be copied.
     pub fn copy_ledger(&mut self, index: usize, out: &mut impl Write) -> anyhow::Result<()> {
-        let entries = LedgerFiles::of(index).entries;
-        io::copy(&mut self.reader.member(&entries)?, out)?;
+        io::copy(&mut self.ledger(index)?, out)?;
         Ok(())
+    }
+
+    pub(crate) fn ledger(&mut self, index: usize) -> anyhow::Result<impl Read> {
+        self.reader.member(&LedgerFiles::of(index).entries)
     }
 }
 

@@ -40,7 +40,8 @@ pub struct NewCluster<'a> {
     pub cluster: ClusterId,
     /// The cluster's disks.
     pub shape: Shape,
-    /// The secret key of each node, if it has a ledger.
+    /// The secret key of each node, if its ledger is to begin with the link to the old one. Without keys, the
+    /// ledger stays empty.
     pub secrets: &'a [[u8; KEY_BYTES]],
     /// See [`INDEX_GAP`](crate::INDEX_GAP).
     pub index_gap: u64,
@@ -179,10 +180,15 @@ impl<R: Read + Seek> Backup<R> {
         Ok(meta.index)
     }
 
-    /// The ledger's logs for each node. They are empty unless there is a ledger to continue.
+    /// The ledger's logs for each node. They are empty unless there is a ledger to link to.
     fn first_entry(&self, new: &NewCluster<'_>) -> anyhow::Result<Vec<Logs>> {
         let ids = new.shape.ids();
-        let Some(last) = self.manifest.ledgers.last().filter(|_| new.shape.has_ledger) else {
+        let Some(last) = self
+            .manifest
+            .ledgers
+            .last()
+            .filter(|_| new.shape.has_ledger && !new.secrets.is_empty())
+        else {
             return Ok(ids.iter().map(|_| Logs::default()).collect());
         };
         ensure!(ids.len() == new.secrets.len(), "every node needs a key");

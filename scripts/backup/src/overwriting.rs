@@ -22,7 +22,7 @@ const MEMORY_BYTES: usize = 2_304 << 20;
 /// A disk has data. None was written.
 #[derive(Debug, thiserror::Error)]
 #[error("node {0} has data already")]
-pub struct NotEmpty(NodeId);
+pub struct NotEmpty(pub(crate) NodeId);
 
 /// What a disk has before it is written.
 struct Found {

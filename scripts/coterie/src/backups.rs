@@ -9,7 +9,7 @@ use hostkit::state_dir::StateDir;
 use launcher::creation::Options;
 use launcher::creation::config::UpArguments;
 use operations::backups::{
-    Consent, IfIncomplete, Protection, Recover, Source, back_up, recover, restore,
+    Consent, Continuity, IfIncomplete, Protection, Recover, Source, back_up, recover, restore,
     restore_in_place, verify,
 };
 use operations::{Target, ledger};
@@ -47,7 +47,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         file: BackupFile,
         /// Overwrite the data of the cluster that exists, after showing what is lost
-        #[arg(long, conflicts_with = "verify")]
+        #[arg(long, conflicts_with_all = ["verify", "continue_ledger"])]
         in_place: bool,
         /// With --in-place: do not ask first
         #[arg(long, requires = "in_place")]
@@ -55,6 +55,8 @@ pub(crate) enum Command {
         /// With --in-place: only show what would be lost
         #[arg(long, requires = "in_place")]
         dry_run: bool,
+        #[command(flatten)]
+        continuity: Continuity,
         #[command(flatten)]
         up: UpArguments,
     },
@@ -146,7 +148,7 @@ impl Command {
                 let if_incomplete = if force { IfIncomplete::Write } else { IfIncomplete::Refuse };
                 back_up(&target?, &file.path, &protection, if_incomplete, file.is_json)?
             }
-            Self::Restore { file, up, in_place: true, yes, dry_run } => {
+            Self::Restore { file, up, in_place: true, yes, dry_run, .. } => {
                 anyhow::ensure!(
                     up.load()? == Options::default(),
                     UsageError("the options of 'up' do not apply to --in-place".into())
@@ -155,8 +157,8 @@ impl Command {
                     Consent { is_dry_run: dry_run, is_confirmed: yes, is_json: file.is_json };
                 restore_in_place(&target?, file.source(), consent)?
             }
-            Self::Restore { file, up, .. } => {
-                restore(&target?, file.source(), up.load()?, file.is_json)?
+            Self::Restore { file, up, continuity, .. } => {
+                restore(&target?, file.source(), up.load()?, continuity, file.is_json)?
             }
             Self::Recover(arguments) => recover(state, target, arguments)?,
             Self::Import(options) => return import::run(&target?, &options),

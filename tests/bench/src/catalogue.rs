@@ -9,7 +9,8 @@ use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, collections, compare, conditions, console, containers, core,
     counts, defaults, etcd, hosts, instructions, lookup, machines, mesh, migrate, native, overload,
-    package, raft, sched, security, setting, sim, sizes, soak, speed, tracing, upgrade, wasm,
+    package, raft, sched, security, setting, signers, sim, sizes, soak, speed, tracing, upgrade,
+    wasm,
 };
 
 /// Adds the figures of a benchmark, or of a part of it.
@@ -55,6 +56,7 @@ impl Benchmark {
             "etcd" => (Clusters, etcd::measure),
             "bft" => (Clusters, bft::measure),
             "lookup" => (Clusters, lookup::measure),
+            "signers" => (Clusters, signers::measure),
             "sizes" => (Clusters, sizes::measure),
             "upgrade" => (Clusters, upgrade::measure),
             "hosts" => (Clusters, hosts::measure),

@@ -33,6 +33,7 @@ mod raft;
 mod sched;
 mod security;
 mod setting;
+mod signers;
 mod sim;
 mod sizes;
 mod soak;

@@ -92,7 +92,8 @@ def main():
     append_expiring(b"and will not come back", members)
     while (page := ask(f"?from={position}&limit=1000"))["entries"]:
         assert verify(page, KEYS, members)[0]["seq"] == position
-        verify_certificate.verify(ask(f"/{position}"), KEYS, members)
+        for at in {position, *(it["seq"] for it in page["entries"] if "client" in it)}:
+            verify_certificate.verify(ask(f"/{at}"), KEYS, members)
         position = page["next"]
     assert position == ask("")["entries"] + 1
     with ThreadPoolExecutor() as pool:

@@ -172,6 +172,11 @@ impl Keyring {
         self.founding_group
     }
 
+    /// The cluster of the group.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
     /// The number of its epoch.
     pub fn epoch(&self) -> u64 {
         self.epoch

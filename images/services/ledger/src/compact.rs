@@ -7,11 +7,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use base::{NodeId, limits};
+use base::{ClusterId, NodeId, limits};
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
-use crypto::{Digest, SIGNATURE_BYTES};
-use ledger::{Author, Decision, Endorsement, Epoch, Executed, Leaves, Request, Tree, chain, leaf};
+use crypto::{Digest, Keyring, SIGNATURE_BYTES};
+use ledger::{
+    Author, Change, Decision, Endorsement, Epoch, Executed, Leaves, Members, Predecessor, Request,
+    Tree, chain, leaf,
+};
 use service::{RequestId, Response};
 
 use crate::certifying::Certificate;
@@ -189,14 +192,50 @@ pub(crate) fn empty_page(from: u64) -> Response {
 
 /// The changes of the replicas as JSON, as `GET /v1/ledger/members` returns them.
 pub fn changes_proof(epochs: &[Arc<Epoch>]) -> String {
-    let change = |epoch: &Arc<Epoch>| {
-        let number = epoch.number;
-        let signatures = signatures(&epoch.change.endorsement);
-        let members =
-            by_node(epoch.change.members.keys.iter().map(|(node, key)| (*node, &key[..])));
-        format!(r#"{{"epoch":{number},"members":{members},{signatures}}}"#)
+    format!("{{{}}}", changes(epochs.iter().map(|epoch| (epoch.number, &epoch.change))))
+}
+
+/// Like [`changes_proof`], with the ledgers that one continues, and then also with its own founders.
+pub(crate) fn members_proof(
+    epochs: &[Arc<Epoch>],
+    old: &[Predecessor],
+    founders: &Keyring,
+) -> String {
+    if old.is_empty() {
+        return changes_proof(epochs);
+    }
+    let own = changes(epochs.iter().map(|epoch| (epoch.number, &epoch.change)));
+    let founders = founding(founders.cluster(), &Members::of(founders));
+    let old = Vec::from_iter(old.iter().map(predecessor)).join(",");
+    format!(r#"{{{own},{founders},"continues":[{old}]}}"#)
+}
+
+fn predecessor(it: &Predecessor) -> String {
+    let Predecessor { entries, head, root, .. } = it;
+    let (founders, changes) =
+        (founding(ClusterId(it.cluster), &it.founders), changes((1..).zip(&it.changes)));
+    let acceptance = signatures(&it.acceptance);
+    let endorsement =
+        it.endorsement.as_ref().map_or("null".into(), |it| format!("{{{}}}", signatures(it)));
+    let end = format!(r#""entries":{entries},"head":"{head}","root":"{root}""#);
+    format!(
+        r#"{{{founders},{changes},{end},"acceptance":{{{acceptance}}},"endorsement":{endorsement}}}"#
+    )
+}
+
+fn founding(cluster: ClusterId, founders: &Members) -> String {
+    format!(r#""cluster":"{cluster}",{}"#, members(founders))
+}
+
+fn changes<'a>(changes: impl Iterator<Item = (u64, &'a Change)>) -> String {
+    let change = |(epoch, it): (u64, &Change)| {
+        format!(r#"{{"epoch":{epoch},{},{}}}"#, members(&it.members), signatures(&it.endorsement))
     };
-    format!(r#"{{"changes":[{}]}}"#, Vec::from_iter(epochs.iter().map(change)).join(","))
+    format!(r#""changes":[{}]"#, Vec::from_iter(changes.map(change)).join(","))
+}
+
+fn members(members: &Members) -> String {
+    format!(r#""members":{}"#, by_node(members.keys.iter().map(|(node, key)| (*node, &key[..]))))
 }
 
 fn signatures(endorsement: &Endorsement) -> String {

@@ -126,7 +126,7 @@ impl LedgerService {
     /// What this node has signed in the ledger's epoch; `None` if it must not take part in that.
     fn signing_record(&mut self, decided: Vec<Record>) -> Option<SigningRecord> {
         let epoch = self.keyring.epoch();
-        let is_member = self.is_member();
+        let is_member = self.is_member() && !self.ledger()?.is_inheriting();
         // If a damaged block holds it back, it may have discarded its votes of this epoch long ago.
         let replica = self.replica.as_mut().filter(|it| is_member && it.signing.epoch <= epoch)?;
         if matches!(replica.damage, Damage::Abstaining { up_to } if epoch <= up_to) {

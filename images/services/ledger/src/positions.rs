@@ -148,11 +148,12 @@ impl Positions {
         Some((self.find(first)?, previous))
     }
 
-    /// The entry that a client has signed. Most searches are for recent ones.
+    /// The entry that a client has signed. The latest counts, because sequences begin anew after inherited
+    /// entries.
     pub(crate) fn find_signed(&self, author: Author, serial: u64) -> Option<Run> {
         let wanted = fingerprint(author, serial)?;
         let find = |it: &Segment| {
-            it.runs().nth(it.fingerprints.iter().position(|known| *known == wanted)?)
+            it.runs().nth(it.fingerprints.iter().rposition(|known| *known == wanted)?)
         };
         self.segments.iter().rev().find_map(find)
     }

@@ -13,7 +13,7 @@ use crypto::Digest;
 use ledger::{AppendError, Decision, Exchange, Ledger, Request, Stale, Unfit};
 use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
 
-use crate::compact::{Draft, Shown, changes_proof, empty_page};
+use crate::compact::{Draft, Shown, empty_page, members_proof};
 use crate::history::History;
 use crate::proof::{EntryPlace, entry_proof};
 use crate::query::{Claim, Query, Read, Requester};
@@ -209,7 +209,9 @@ impl LedgerService {
                 return self.prove(read, Shown::Ends, [from, to.unwrap_or(length)], now);
             }
             Query::Members => match history.lineage.all() {
-                Some(epochs) => Response::Json(changes_proof(epochs).into()),
+                Some(epochs) => Response::Json(
+                    members_proof(epochs, ledger.predecessors(), &self.membership.founders).into(),
+                ),
                 None => return Some(Lack::Block),
             },
             Query::Tile(_) if prover.gathers.len() >= limits::LEDGER_WAITING_MAX => {

@@ -63,6 +63,7 @@ impl LedgerService {
             .with("client_keys_max", limits::LEDGER_CLIENTS_MAX as u64)
             .with("next_expiry", ledger.map(ledger::Ledger::next_expiry))
             .with("stored", replica.map(|it| Value::text(it.history.durable())))
+            .with("inherited", ledger.map(ledger::Ledger::inherited))
             .with("pruned", replica.map(|it| it.history.pruned_entries()))
             .with(
                 "archive",

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use base::ClusterId;
+use ledger::Predecessor;
 use serde_json::{Value, json};
 
 use super::{Audit, Earlier, Flaw};
@@ -27,6 +29,9 @@ pub fn to_text(audit: &Audit) -> String {
     }
     if chain.records > 0 {
         line(format!("head {}", chain.head));
+    }
+    for text in audit.predecessors.iter().map(continuation) {
+        line(text);
     }
     for epoch in &audit.epochs {
         let nodes =
@@ -75,6 +80,11 @@ pub fn to_json(audit: &Audit) -> Value {
         "checkpoints": chain.checkpoints,
         "changes": members["changes"],
         "absent": chain.absent,
+        "continues": audit.predecessors.iter().map(|it| json!({
+            "cluster": ClusterId(it.cluster).to_string(),
+            "entries": it.entries,
+            "is_endorsed": it.endorsement.is_some(),
+        })).collect::<Vec<_>>(),
         "pruned": audit.pruned(),
         "head": chain.head.to_string(),
         "headers_from_copies": audit.remarks.headers_from_copies,
@@ -91,6 +101,17 @@ pub fn to_json(audit: &Audit) -> Value {
             "reason": flaw.reason,
         })),
     })
+}
+
+fn continuation(Predecessor { cluster, entries, endorsement, .. }: &Predecessor) -> String {
+    let verdict = match endorsement {
+        Some(_) => "endorsed by its replicas; later entries may exist there",
+        None => "NOT endorsed by its replicas; only the new keys say so",
+    };
+    format!(
+        "goes on from the ledger of cluster {} after entry {entries}: {verdict}",
+        ClusterId(*cluster)
+    )
 }
 
 fn sentence(flaw: &Flaw) -> String {

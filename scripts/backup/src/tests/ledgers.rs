@@ -53,7 +53,7 @@ pub(super) fn fill(disk: &mut Sparse, node: u16, part: usize, records: &[(u8, by
     Log::open(disk, Location::of_part((OLD, id(node)), part)).unwrap().fill(records).unwrap();
 }
 
-fn disk(node: u16, log: &[Archived]) -> Sparse {
+pub(super) fn disk(node: u16, log: &[Archived]) -> Sparse {
     let mut disk = History::new().disk(node, &[]);
     fill(&mut disk, node, 1, &log.iter().map(Archived::encode).collect::<Vec<_>>());
     disk

@@ -1,6 +1,7 @@
 //! Disks that the real store has written, backups of them, and new disks from those.
 
 mod audits;
+mod continuity;
 mod files;
 mod in_place;
 mod ledgers;

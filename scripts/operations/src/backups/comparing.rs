@@ -15,6 +15,7 @@ use hostkit::clock;
 use serde_json::Value;
 
 use super::collecting;
+use super::continuity::Continued;
 use super::files::Opened;
 
 /// A pipeline ends after this many commands, or once its keys and replies have this many bytes.
@@ -80,8 +81,12 @@ pub(super) fn compare(
     backup: &Opened,
     index: LogIndex,
     keys: Keys,
+    continued: Option<&Continued>,
 ) -> anyhow::Result<()> {
     compare_data(cluster, backup, index, keys)?;
+    if let Some(continued) = continued {
+        return cluster.nodes().try_for_each(|node| retry(|| continued.check_node(cluster, node)));
+    }
     if let Some(last) = backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys)
     {
         for node in cluster.nodes() {

@@ -17,6 +17,7 @@ use remote::machine::{self, Machine};
 use serde_json::Value;
 
 use super::comparing::{self, Keys};
+use super::continuity::{Continued, Continuity};
 use super::files::Opened;
 use super::restoring::{self, Restored};
 use super::{collecting, ledgers, resuming};
@@ -29,7 +30,9 @@ pub(super) fn fill(
     cluster: &Remote,
     backup: &mut Opened,
     key: Option<&MasterKey>,
+    continuity: &Continuity,
 ) -> anyhow::Result<Restored> {
+    continuity.check(backup, cluster.description().has_keys)?;
     let machines = cluster.nodes().map(|node| machine::of(cluster, node));
     let machines =
         machines.collect::<anyhow::Result<Vec<_>>>().context("all nodes must be running")?;
@@ -50,9 +53,9 @@ pub(super) fn fill(
         );
     }
     let anchors = authorities(cluster, backup, key)?;
-    if let Some(last) =
-        backup.manifest().ledgers.last().filter(|_| cluster.description().has_keys && !has_begun)
-    {
+    let continued = continuity.prepare(cluster, backup)?;
+    let needs_link = cluster.description().has_keys && !has_begun && continued.is_none();
+    if let Some(last) = backup.manifest().ledgers.last().filter(|_| needs_link) {
         begin_ledger(cluster, &last.end)?;
     }
     let is_locked = client::page(cluster, first, "/v1/console")?["is_locked"] == true;
@@ -61,7 +64,7 @@ pub(super) fn fill(
     }
     let again = "the restore is not finished, and the cluster does not serve; repeat the command. To give up \
         instead, replace the disks of all nodes";
-    let index = write_disks(cluster, backup).context(again)?;
+    let index = write_disks(cluster, backup, continued.as_ref()).context(again)?;
     ledgers::keep(backup, &cluster.folder().join(ledgers::FOLDER)).context(again)?;
     if !anchors.is_empty() {
         let anchors = [cluster.credentials().anchors, anchors].concat();
@@ -72,9 +75,11 @@ pub(super) fn fill(
         // The backup may be older than users.
         api::document(api::ask(cluster, "/v1/security/lock", Some(""))?)?;
     }
-    comparing::compare(cluster, backup, index, Keys::Skipped)
+    comparing::compare(cluster, backup, index, Keys::Skipped, continued.as_ref())
         .context("the cluster runs, but is not verified")?;
-    Ok(Restored { cluster: Box::new(cluster.clone()), warnings: Vec::new() })
+    let warnings = Vec::from_iter(continued.as_ref().and_then(Continued::warning));
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(Restored { cluster: Box::new(cluster.clone()), warnings })
 }
 
 /// The authorities that commands must trust once the cluster has the state of the backup.
@@ -128,17 +133,30 @@ fn begin_ledger(cluster: &Remote, link: &Link) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn write_disks(cluster: &Remote, backup: &mut Opened) -> anyhow::Result<base::LogIndex> {
+fn write_disks(
+    cluster: &Remote,
+    backup: &mut Opened,
+    continued: Option<&Continued>,
+) -> anyhow::Result<base::LogIndex> {
     activity::announce("writing the disks");
     let mut disks = Vec::new();
     for node in cluster.nodes() {
         machine::post::<Machine>(cluster, node, "disk/seize", &[])?;
         disks.push((node_id(node)?, RemoteDisk::open(cluster, node)?));
     }
-    let written = backup.restore_over(cluster.description().cluster_id()?, &mut disks);
+    let check = |it: &Continued| {
+        disks.iter().try_for_each(|(node, disk)| it.check_disk(cluster, node.get(), disk))
+    };
+    let unused = continued.map_or(Ok(()), check);
+    let id = cluster.description().cluster_id()?;
+    let written = unused.and_then(|()| backup.restore_over(id, &mut disks));
     if written.as_ref().is_err_and(|error| error.is::<backup::NotEmpty>()) {
         // A client has come first, and nothing was written.
         resuming::resume(cluster, &BTreeMap::new())?;
     }
-    written
+    let index = written?;
+    for (node, disk) in &mut disks {
+        continued.map(|it| it.install(cluster, node.get(), disk)).transpose()?;
+    }
+    Ok(index)
 }

@@ -3,6 +3,7 @@
 
 mod collecting;
 mod comparing;
+mod continuity;
 pub mod disk_file;
 mod encryption;
 mod files;
@@ -39,6 +40,7 @@ use serde_json::{Value, json};
 
 use crate::{Location, Target};
 use collecting::Collected;
+pub use continuity::Continuity;
 pub use encryption::Protection;
 use encryption::{Encryption, KeySources, Unsealed};
 use files::Opened;
@@ -252,30 +254,41 @@ pub fn restore(
     target: &Target,
     source: Source<'_>,
     options: Options,
+    continuity: Continuity,
     is_json: bool,
 ) -> anyhow::Result<()> {
     let output = match target.location() {
-        Location::Local(folder) => create(folder, source, options)?,
-        Location::Remote(locator) => fill(&locator.connect()?, source, &options)?,
+        Location::Local(folder) => create(folder, source, options, continuity)?,
+        Location::Remote(locator) => fill(&locator.connect()?, source, &options, &continuity)?,
     };
     output.print(is_json)
 }
 
-fn create(folder: &Folder, source: Source<'_>, options: Options) -> anyhow::Result<Output> {
+fn create(
+    folder: &Folder,
+    source: Source<'_>,
+    options: Options,
+    continuity: Continuity,
+) -> anyhow::Result<Output> {
     let state = folder.state_dir();
     creation::check(&options).map_err(anyhow::Error::msg)?;
     restoring::check_vacant(folder, |name| {
         state.command_for(name, &format!("restore {}", script::word(source.path)))
     })?;
     let Verified { mut backup, key } = source.open(state, None)?;
-    let plan = restoring::Plan::new(&backup, options, key)?;
+    let plan = restoring::Plan::new(&backup, options, key, continuity)?;
     creation::prepare_host(state, &plan.options)?;
     interrupt::watch()?;
     let restored = restoring::create(folder, &mut backup, &plan)?;
     Ok(source.report(&backup, &restored))
 }
 
-fn fill(cluster: &Remote, source: Source<'_>, options: &Options) -> anyhow::Result<Output> {
+fn fill(
+    cluster: &Remote,
+    source: Source<'_>,
+    options: &Options,
+    continuity: &Continuity,
+) -> anyhow::Result<Output> {
     anyhow::ensure!(
         *options == Options::default(),
         "the options of 'up' do not apply to a remote cluster"
@@ -283,7 +296,7 @@ fn fill(cluster: &Remote, source: Source<'_>, options: &Options) -> anyhow::Resu
     let Verified { mut backup, key } =
         source.open(cluster.folder().state_dir(), cluster.master_key()?)?;
     interrupt::watch()?;
-    let restored = filling::fill(cluster, &mut backup, key.as_ref())?;
+    let restored = filling::fill(cluster, &mut backup, key.as_ref(), continuity)?;
     Ok(source.report(&backup, &restored))
 }
 

@@ -15,6 +15,7 @@ use hostkit::{interrupt, script};
 use launcher::creation::Options;
 use launcher::creation::config::UpArguments;
 
+use super::continuity::Continuity;
 use super::in_place::{self, Consent};
 use super::remains::{self, Remains};
 use super::survey::{self, Survey};
@@ -26,6 +27,8 @@ use crate::Target;
 pub struct Recover {
     #[command(flatten)]
     own: Arguments,
+    #[command(flatten)]
+    continuity: Continuity,
     #[command(flatten)]
     up: UpArguments,
 }
@@ -49,7 +52,7 @@ struct Arguments {
     #[arg(long, value_name = "NAME", requires = "from", conflicts_with_all = ["output", "disks"])]
     into: Option<String>,
     /// Continue from the newest disk on the same machines, and overwrite the other disks
-    #[arg(long = "in-place", conflicts_with_all = ["from", "output", "disks"])]
+    #[arg(long = "in-place", conflicts_with_all = ["from", "output", "disks", "continue_ledger"])]
     is_in_place: bool,
     /// With --in-place: do not ask first
     #[arg(long = "yes", requires = "is_in_place")]
@@ -85,8 +88,10 @@ pub fn recover(
     recover: Recover,
 ) -> anyhow::Result<()> {
     let needs_cluster = recover.needs_cluster();
-    let (own, options) = (recover.own, recover.up.load()?);
-    let describes_cluster = own.into.is_some() || options != Options::default();
+    let Recover { own, continuity, up } = recover;
+    let options = up.load()?;
+    let describes_cluster =
+        own.into.is_some() || continuity.continue_ledger || options != Options::default();
     if own.is_in_place {
         ensure!(
             !describes_cluster,
@@ -103,12 +108,12 @@ pub fn recover(
         needs_cluster && own.output.is_none() && (!own.is_dry_run || describes_cluster);
     if let Some(from) = own.from.clone().filter(|_| plans_cluster) {
         let Arguments { into, is_dry_run, is_json, .. } = own;
-        let request = replacing::Request { from, into, options, is_dry_run, is_json };
+        let request = replacing::Request { from, into, options, continuity, is_dry_run, is_json };
         return replacing::recover(target?.folder()?, request);
     }
     ensure!(
         !describes_cluster,
-        "the options of 'up' do not apply to a backup; give them to 'restore'"
+        "--continue-ledger and the options of 'up' do not apply to a backup; give them to 'restore'"
     );
     if needs_cluster { own.save_cluster(&*target?.open()?) } else { own.save_files(state) }
 }

@@ -18,6 +18,7 @@ use launcher::secrets::master;
 use launcher::{Local, disks, state};
 use serde_json::{Value, json};
 
+use super::continuity::Continuity;
 use super::files::Opened;
 use super::remains::{self, Remains};
 use super::restoring::{self, Plan, Restored};
@@ -31,13 +32,14 @@ pub(super) struct Request {
     /// The name of the new cluster, unless it takes that of the old one.
     pub(super) into: Option<String>,
     pub(super) options: Options,
+    pub(super) continuity: Continuity,
     pub(super) is_dry_run: bool,
     pub(super) is_json: bool,
 }
 
 /// Creates a new cluster from one disk of the cluster in this folder.
 pub(super) fn recover(folder: &Folder, request: Request) -> anyhow::Result<()> {
-    let Request { from, into, options, is_dry_run, is_json } = request;
+    let Request { from, into, options, continuity, is_dry_run, is_json } = request;
     creation::check(&options).map_err(anyhow::Error::msg)?;
     let old = &launcher::open(folder)?;
     let _lock = old.lock()?;
@@ -70,7 +72,7 @@ pub(super) fn recover(folder: &Folder, request: Request) -> anyhow::Result<()> {
     // A cluster of an earlier version has no master key.
     let key = old.join(master::FILE);
     let key = key.exists().then(|| master_key::read(&key)).transpose()?;
-    let plan = Plan::new(&survey.backup, options, key)?;
+    let plan = Plan::new(&survey.backup, options, key, continuity)?;
     if is_dry_run {
         return Output { json, text: survey::NOTHING_CHANGED.into() }.print(is_json);
     }

@@ -23,6 +23,7 @@ use launcher::{Local, disks, state};
 use serde_json::json;
 
 use super::comparing::{self, Keys};
+use super::continuity::{Continued, Continuity};
 use super::files::Opened;
 use super::settings::Settings;
 use super::{Output, collecting, ledgers, summary};
@@ -42,6 +43,7 @@ pub(super) struct Plan {
     settings: Settings,
     /// The master key, unless it gets a new one.
     key: Option<MasterKey>,
+    continuity: Continuity,
 }
 
 impl Plan {
@@ -50,6 +52,7 @@ impl Plan {
         backup: &Opened,
         given: Options,
         key: Option<MasterKey>,
+        continuity: Continuity,
     ) -> anyhow::Result<Plan> {
         let settings: Settings = serde_json::from_value(backup.manifest().settings.clone())
             .context("the settings in the backup are invalid")?;
@@ -65,6 +68,7 @@ impl Plan {
         check_memory(backup.manifest().contents.memory_bytes, memory_mib, settings.memory_mib)?;
         let nodes = options.nodes.context("the backup names no nodes")?;
         let has_ledger = creation::has_ledger(options.services.unwrap_or_default(), nodes)?;
+        continuity.check(backup, has_ledger)?;
         let shape = |mib: u32| {
             let disk_sectors = (u64::from(mib) << 20) / SECTOR_BYTES as u64;
             Shape { nodes, disk_sectors, has_ledger, has_images: true }
@@ -83,7 +87,7 @@ impl Plan {
             eprintln!("{problem}; the new ones get {disk_mib} MiB");
         }
         options.disk_mib = Some(disk_mib);
-        Ok(Plan { options, shape: shape(disk_mib), settings, key })
+        Ok(Plan { options, shape: shape(disk_mib), settings, key, continuity })
     }
 }
 
@@ -180,7 +184,9 @@ pub(super) fn create(
         ));
     }
     state::save(&staged.folder, &staged.description)?;
-    let index = write_disks(&staged, backup, plan.shape)?;
+    let continued = plan.continuity.prepare(&staged, backup)?;
+    warnings.extend(continued.as_ref().and_then(Continued::warning));
+    let index = write_disks(&staged, backup, plan.shape, continued.as_ref())?;
     ledgers::keep(backup, &staged.join(ledgers::FOLDER))?;
     interrupt::check()?;
     staging.publish(folder)?;
@@ -191,7 +197,7 @@ pub(super) fn create(
         return Err(give_up(cluster, backup.manifest(), index, error));
     }
     fs::remove_file(cluster.join(OWNS_DISKS))?;
-    comparing::compare(cluster, backup, index, Keys::Read).with_context(|| {
+    comparing::compare(cluster, backup, index, Keys::Read, continued.as_ref()).with_context(|| {
         format!(
             "cluster '{}' runs with the restored data, but is not verified; keep the backup, and see '{}'",
             folder.name(),
@@ -216,7 +222,12 @@ fn describe(folder: &Folder, backup: &mut Opened, plan: &Plan) -> anyhow::Result
 }
 
 /// Creates the disks with the data of the backup. Returns the index after which the log begins.
-fn write_disks(cluster: &Local, backup: &mut Opened, shape: Shape) -> anyhow::Result<LogIndex> {
+fn write_disks(
+    cluster: &Local,
+    backup: &mut Opened,
+    shape: Shape,
+    continued: Option<&Continued>,
+) -> anyhow::Result<LogIndex> {
     for path in cluster.nodes().map(|node| disks::path(cluster, node)) {
         ensure!(!path.exists(), "{} exists, and is never overwritten", path.display());
     }
@@ -229,7 +240,7 @@ fn write_disks(cluster: &Local, backup: &mut Opened, shape: Shape) -> anyhow::Re
         disks::prepare(cluster, node)?;
         let path = disks::path(cluster, node);
         files.push(Watched(File::options().read(true).write(true).open(path)?));
-        if cluster.description.has_keys {
+        if cluster.description.has_keys && continued.is_none() {
             secrets.push(keys::read_secret(&keys::path(cluster.folder.path(), node))?);
         }
     }
@@ -240,7 +251,8 @@ fn write_disks(cluster: &Local, backup: &mut Opened, shape: Shape) -> anyhow::Re
         index_gap: INDEX_GAP,
     };
     let index = backup.restore(&new, &mut files)?;
-    for (node, disk) in cluster.nodes().zip(files) {
+    for (node, mut disk) in cluster.nodes().zip(files) {
+        continued.map(|it| it.install(cluster, node, &mut disk)).transpose()?;
         disk.0.sync_all()?;
         disks::path(cluster, node).parent().map(file::sync).transpose()?;
     }

@@ -24,9 +24,10 @@ pub struct Prove {
     /// The position of the entry
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     position: u64,
-    /// The folder of 'archive', which is needed if the entry is pruned
+    /// The folder of 'archive', which is needed if the entry is pruned. Repeat it for a ledger that was
+    /// continued
     #[arg(long, value_name = "DIR", value_parser = hostkit::arguments::absolute_path())]
-    archive: Option<PathBuf>,
+    archive: Vec<PathBuf>,
 }
 
 /// Prints the proof.
@@ -38,17 +39,15 @@ pub fn prove(target: &Target, arguments: &Prove) -> anyhow::Result<()> {
     let replicas = running_replicas(cluster);
     let (node, status) = replicas.first().context("no replica of the ledger answers")?;
     let (position, pruned) = (arguments.position, number(status, "pruned"));
-    let proof = match &arguments.archive {
+    let proof = match &arguments.archive[..] {
         _ if position > pruned => {
             ask(cluster, *node, &format!("/v1/ledger?from={position}&limit=1"), INDEXED_WITHIN)?
         }
-        Some(folder) => {
-            from_archives(cluster, *node, &Shelf::open(cluster, folder)?, position, pruned)?
-        }
-        None => bail!(
+        [] => bail!(
             "entry {position} is pruned; add --archive DIR. The nodes name {}",
             status["archive"]
         ),
+        folders => from_archives(cluster, *node, folders, position, pruned)?,
     };
     anyhow::ensure!(proof["entries"][0].is_object(), "there is no entry {position} yet");
     Ok(writeln!(stdout(), "{proof}")?)
@@ -57,25 +56,33 @@ pub fn prove(target: &Target, arguments: &Prove) -> anyhow::Result<()> {
 fn from_archives(
     cluster: &dyn Cluster,
     node: u16,
-    shelf: &Shelf,
+    folders: &[PathBuf],
     position: u64,
     pruned: u64,
 ) -> anyhow::Result<Value> {
     // It is asked for first, because the node may prune more meanwhile.
     let later =
         ask(cluster, node, &format!("/v1/ledger/consistency?from={}", pruned + 1), INDEXED_WITHIN)?;
-    let archives = shelf.archives()?;
-    let mut prover = ArchiveProver::new(&shelf.keys, position, pruned);
+    let shelves =
+        folders.iter().map(|folder| Shelf::read(folder)).collect::<anyhow::Result<Vec<_>>>()?;
+    let mut archives = Vec::new();
+    for shelf in &shelves {
+        archives.extend(shelf.archives()?.into_iter().map(|positions| (positions, shelf)));
+    }
+    let mut prover = ArchiveProver::new(position, pruned);
     let mut progress = Progress::new();
     while let Some(wanted) = prover.wanted() {
-        let found = archives.iter().filter(|it| it.contains(&wanted)).max_by_key(|it| it.start());
-        let path = shelf.path(found.with_context(|| {
-            let folder = shelf.folder.display();
-            format!("{folder} has no archive with entry {wanted}; the proof needs {position} to {pruned}")
-        })?);
+        let found =
+            archives.iter().filter(|it| it.0.contains(&wanted)).max_by_key(|it| it.0.start());
+        let (positions, shelf) = found.with_context(|| {
+            format!(
+                "there is no archive with entry {wanted}; the proof needs {position} to {pruned}"
+            )
+        })?;
+        let path = shelf.path(positions);
         progress.show(&format!("reading {}", path.display()));
-        let read =
-            File::open(&path).map_err(Into::into).and_then(|it| prover.read(BufReader::new(it)));
+        let file = File::open(&path).map_err(Into::into);
+        let read = file.and_then(|it| prover.read(&shelf.keys, BufReader::new(it)));
         read.with_context(|| path.display().to_string())?;
     }
     prover.finish(&later)

@@ -38,6 +38,11 @@ impl Shelf {
         Ok(Shelf { folder: folder.into(), keys })
     }
 
+    /// Opens a folder that has archives, of whichever ledger.
+    pub(super) fn read(folder: &Path) -> anyhow::Result<Shelf> {
+        Ok(Shelf { folder: folder.into(), keys: keys::read_public(&folder.join(KEYS))? })
+    }
+
     /// Creates the folder with the keys, durably.
     pub(super) fn create(&self) -> anyhow::Result<()> {
         let create = || {

@@ -23,6 +23,9 @@ pub(super) fn run(bytes: &[u8]) {
     if let Some(pruning) = ledger::PruneRequest::read(&[b"cot-trim", &bytes[..]].concat()) {
         assert_eq!(pruning.seal()[8..], bytes, "{pruning:?}");
     }
+    if let Some(ancestry) = ledger::Ancestry::read(&[b"cot-from", &bytes[..]].concat()) {
+        assert_eq!(ancestry.seal()[8..], bytes, "{ancestry:?}");
+    }
     if let Ok(text) = str::from_utf8(&bytes) {
         assert!(ledger::Tile::parse(text).is_none_or(|tile| tile.subtrees().count() <= 256));
         assert!(ledger::NoteKey::parse(text).is_none_or(|key| text.starts_with(&key.name)));

@@ -283,6 +283,41 @@ fn etcdctl(site: &Site, node: u16, words: &[&str]) -> Result<String> {
     site.on_laptop(|| program::run(command.env("NO_PROXY", "*")))
 }
 
+/// An empty cluster continues the ledger of a local one, unless it has entries of its own.
+pub fn continued(world: &mut World) -> Result<()> {
+    let old = world.boot(&[])?;
+    (1..=3).try_for_each(|at| old.append(1, &format!("entry {at}")).map(drop))?;
+    let file = world.folder.join("backup").display().to_string();
+    old.run(&["backup", &file])?;
+    old.run(&["down"])?;
+    let old_keys = old.folder().join("keys").display().to_string();
+    for is_empty in [false, true] {
+        let site = found(world)?;
+        let new_keys = site.path("export/keys");
+        let words = [
+            "restore",
+            &file,
+            "--continue-ledger",
+            "--secret-keys",
+            &old_keys,
+            "--secret-keys",
+            &new_keys,
+        ];
+        if is_empty {
+            site.expect(&words[..5], false, "the new cluster's founders")?;
+            site.expect(&words, true, "restored and verified")?;
+        } else {
+            resp::append(&mut connect(&site, 1)?, "its own")?;
+            site.expect(&words, false, "has data already")?;
+        }
+        let position = wait::retry("it appends", harness::TIMEOUT, || {
+            resp::append(&mut connect(&site, 3)?, "later")
+        })?;
+        ensure!(position == if is_empty { 4 } else { 2 }, "the next entry is at {position}");
+    }
+    Ok(())
+}
+
 /// The backup of a local cluster goes through a pipe into an empty one.
 pub fn restored(world: &mut World) -> Result<()> {
     let old = world.boot(&[])?;

@@ -12,7 +12,7 @@ use super::World;
 use super::audit::verdict;
 
 /// Reads and verifies everything at a node, and appends two entries.
-fn run_auditor(cluster: &Cluster, node: u16) -> Result<()> {
+pub(super) fn run_auditor(cluster: &Cluster, node: u16) -> Result<()> {
     let mut command = Command::new("python3");
     command.arg("tests/vm/clients/auditor.py").arg(cluster.folder().join("keys/public"));
     let output = command

@@ -35,6 +35,7 @@ mod invalid_requests;
 mod leases;
 mod ledger;
 mod ledger_archives;
+mod ledger_continuity;
 mod ledger_disks;
 mod ledger_members;
 mod ledger_witnesses;
