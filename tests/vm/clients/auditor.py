@@ -63,7 +63,8 @@ def append_expiring(entry, members):
         signature = key.sign(statement + sha256(entry).digest()).hex()
         return {"Coterie-Client": client, "Coterie-Expiry": str(expiry), "Coterie-Signature": signature}
 
-    assert (receipt := ask("", 200, entry, headers(expiry))) == ask("", 200, entry, headers(expiry))
+    receipt = ask("", 200, entry, headers(expiry))
+    assert ask("", 200, entry, headers(expiry)) == receipt
     assert b"has expired" in ask("", 409, entry, headers(0))
     assert b"too far ahead" in ask("", 400, entry, headers(2**64 - 1))
     assert b"either" in ask("", 400, entry, headers(expiry) | {"Coterie-Sequence": "1"})
