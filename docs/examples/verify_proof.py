@@ -34,7 +34,9 @@ def verify(proof: Json, keys: Json, members: Json | None = None, earlier: Json |
     certificate = proof["certificate"]
     size, root = certificate["size"], digest(certificate["root"])
     ledgers = trace_ledgers(keys, members)
-    require_quorum(group_of(ledgers[-1], members, certificate["epoch"]), 3, size, root, certificate["signatures"])
+    require_quorum(
+        group_of(ledgers[-1], members, certificate["epoch"]), 3, size, root, certificate["signatures"]
+    )
 
     # The hashes of subtrees by their first and last position, beginning with the leaves.
     known = {(it["seq"], it["seq"]): leaf(it) for it in shown}

@@ -52,7 +52,16 @@ pub(super) fn show(session: &Session, options: &Options) -> anyhow::Result<()> {
     let number = &status["anchored_record"];
     let position = &status["anchor_position"];
     let mut text = "No record is anchored in the ledger yet.".to_owned();
-    if let Some(record) = records.iter().find(|it| *number == it.number) {
+    let mut anchored = records.iter().find(|it| *number == it.number);
+    let is_pruned =
+        anchored.is_some() && position.as_u64() <= session.get("/v1/ledger")?["pruned"].as_u64();
+    if anchored.take_if(|_| is_pruned).is_some() {
+        text = format!(
+            "The anchor of the records up to {number} was NOT checked: entry {position} of the ledger is \
+             pruned, and is only in its archive."
+        );
+    }
+    if let Some(record) = anchored {
         let entry = &session.get(&format!("/v1/ledger/{position}"))?["entry"];
         ensure!(
             *entry == format!("coterie audit {number} {}", record.hash),
@@ -70,8 +79,12 @@ pub(super) fn show(session: &Session, options: &Options) -> anyhow::Result<()> {
     let wanted = Vec::from_iter(
         super::rows(&listing).iter().filter(|it| it["number"].as_u64().is_some_and(is_wanted)),
     );
-    let report =
-        json!({ "records": wanted, "anchored_record": number, "anchor_position": position });
+    let report = json!({
+        "records": wanted,
+        "anchored_record": number,
+        "anchor_position": position,
+        "is_anchor_checked": anchored.is_some(),
+    });
     let table = table(&shown, &["number", "date", "user", "change"]);
     Outcome::new(report, format!("{table}\n{text}")).print(options.is_json)
 }

@@ -112,6 +112,17 @@ fn damaged_archives(cluster: &Cluster) -> Result<()> {
     cluster.fails(&["prove", "7", "--archive", &folder], &["no archive with entry 51"]).map(drop)
 }
 
+/// The audit trail of a locked cluster stays readable when its anchor is pruned.
+pub fn anchor_pruned(world: &mut World) -> Result<()> {
+    let cluster = world.boot(&["--nodes", "1"])?;
+    cluster.run(&["secure", "--force"])?;
+    let is_checked = || Ok(cluster.run_json(&["audit-trail"])?["is_anchor_checked"] == true);
+    wait::until("the trail is anchored", TIMEOUT, is_checked)?;
+    (0..40).try_for_each(|_| cluster.run(&["sh", "1", "ledger append entry"]).map(drop))?;
+    ensure!(prune(&cluster, &[])? > 30 && !is_checked()?);
+    cluster.prints(&["audit-trail"], &["NOT checked"]).map(drop)
+}
+
 /// Ten times the capacity is appended while a job archives. A node is killed, and another is replaced.
 pub fn endless(world: &mut World) -> Result<()> {
     const ENTRY_BYTES: u64 = 1_000;

@@ -111,6 +111,7 @@ pub const AREAS: &[Area] = &[
         full("ledger-endless", 1200, ledger_archives::endless).uses(&[CLIENTS]),
         full("ledger-witnessed", 400, ledger_witnesses::witnessed).uses(&[TLOG]),
         full("ledger-continued", 300, ledger_continuity::continued).uses(&[CLIENTS]),
+        full("ledger-anchor", 120, ledger_archives::anchor_pruned),
         full("ledger-damaged", 120, ledger_disks::damaged),
         full("ledger-reads", 120, ledger_members::reads).uses(&[CLIENTS]),
         full("ledger-grown", 180, ledger_disks::grown),
