@@ -32,8 +32,8 @@ pub(crate) struct Prover {
     pub(crate) searches: VecDeque<Searching>,
     pub(crate) gathers: VecDeque<Gather>,
     /// What was last read from the disk.
-    blocks: Vec<Decision>,
-    is_reading: bool,
+    pub(crate) blocks: Vec<Decision>,
+    pub(crate) is_reading: bool,
     due: Option<Instant>,
 }
 

@@ -3,18 +3,22 @@
 
 use alloc::format;
 use alloc::string::String;
+use core::iter::successors;
 
 use base::Instant;
-use ledger::{Filter, Lookup};
+use ledger::{Filter, Lookup, Request};
 use service::Response;
 
 use crate::LedgerService;
 use crate::compact::empty_page;
 use crate::query::{Query, Read, Search};
 use crate::responses::gone;
+use crate::storage::Purpose;
 
 /// One step looks at so many entries of the index.
 const STEP_ENTRIES: u64 = 1 << 18;
+/// One step ends when it has examined requests of this size.
+const STEP_BYTES: usize = 32 * 1024;
 
 const NO_SUCH_CONTENT: Response = Response::Nothing("there is no entry with this digest");
 
@@ -80,19 +84,46 @@ impl LedgerService {
         Some(())
     }
 
-    /// Moves a search on, and returns the position of the entry if it has found one.
+    /// Moves a search on, and returns the position of the entry if it has found one. It computes no heads,
+    /// and hashes only the candidates, since most of those are read in vain.
     fn examine(&mut self, Searching { search, last, .. }: &mut Searching) -> Option<u64> {
-        let Search { filter, from, .. } = *search;
-        let end = (from + STEP_ENTRIES).min(*last);
-        let candidate = self.replica.as_ref()?.prover.lookup.as_ref()?.candidate(filter, from, end);
-        search.from = candidate.unwrap_or(from.max(end + 1));
-        for entry in self.entries_from(candidate?)? {
-            if filter.matches(&entry.content, entry.time_ms) {
-                return Some(entry.position);
+        let replica = self.replica.as_ref()?;
+        let (history, prover) = (&replica.history, &replica.prover);
+        let (lookup, filter) = (prover.lookup.as_ref()?, search.filter);
+        let end = (search.from + STEP_ENTRIES).min(*last);
+        let mut bytes = 0;
+        while let Some(candidate) = lookup.candidate(filter, search.from, end) {
+            search.from = candidate;
+            let run = history.positions.find(candidate).filter(|_| bytes < STEP_BYTES)?;
+            let Some(block) = history.block(run.block, &prover.blocks) else {
+                self.read_candidates(run.block, filter);
+                return None;
+            };
+            let sealed = block.batch.requests().get(run.index)?;
+            let (entries, time_ms) = (Request::read(sealed).ok()?.entries, block.batch.time_ms());
+            let in_run = |first| lookup.candidate(filter, first, end.min(run.end - 1));
+            let found =
+                successors(Some(candidate), |position| in_run(position + 1)).find(|position| {
+                    filter.matches(&entries[(position - run.first) as usize], time_ms)
+                });
+            if found.is_some() {
+                return found;
             }
-            search.from = entry.position + 1;
+            search.from = run.end.min(end + 1);
+            bytes += sealed.len();
         }
+        search.from = search.from.max(end + 1);
         None
+    }
+
+    /// Begins to read a block. The candidates for a time are consecutive, so the next blocks come with it.
+    fn read_candidates(&mut self, block: u64, filter: Filter) -> Option<()> {
+        let mut records = self.replica.as_ref()?.history.catalog.find(block)?;
+        if let Filter::Content(_) = filter {
+            records.end = records.start + 1;
+        }
+        self.replica.as_mut()?.prover.is_reading = self.read_entries(records, Purpose::Proof);
+        Some(())
     }
 }
 
