@@ -173,6 +173,13 @@ groups:
           summary: "{{ $labels.instance }} lacks blocks of the ledger, and has not been able to fetch them."
           description: "Start the nodes that are off, because one of them may have the blocks."
 
+      - alert: CoterieLedgerForked
+        expr: max by (job) (increase(coterie_ledger_forks_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A witness has seen another ledger that is signed with the key of a replica."
+          description: "Unless the disks were copied or set back to an earlier state, treat the keys as stolen."
+
       - alert: CoterieLedgerNearlyFull
         expr: coterie_ledger_free_bytes < 8 * 1024 * 1024
         for: 1m

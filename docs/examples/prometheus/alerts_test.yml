@@ -179,11 +179,13 @@ tests:
       - {series: 'coterie_bft_is_abstaining{job="coterie", instance="1"}', values: '1x120'}
       - {series: 'coterie_ledger_missing_blocks{job="coterie", instance="1"}', values: '3x130'}
       - {series: 'coterie_ledger_free_bytes{job="coterie", instance="1"}', values: '1000000x120'}
+      - {series: 'coterie_ledger_forks_total{job="coterie", instance="1"}', values: '0x60 1x60'}
     promql_expr_test:
       - expr: *firing
         eval_time: 10m10s
         exp_samples:
           - {labels: '{alertname="CoterieLedgerBlocksMissing"}', value: 1}
+          - {labels: '{alertname="CoterieLedgerForked"}', value: 1}
           - {labels: '{alertname="CoterieLedgerNearlyFull"}', value: 1}
           - {labels: '{alertname="CoterieLedgerReplicaInactive"}', value: 1}
 
