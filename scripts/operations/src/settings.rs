@@ -21,6 +21,7 @@ use crate::Target;
 use crate::restart::{self, Restarts};
 
 const PREFIX: &str = "coterie.";
+const WITNESSES: &str = "witnesses";
 /// A trial lasts this much longer than the command waits, so that it does not end while it is confirmed.
 const TRIAL_MARGIN: Duration = Duration::from_secs(5);
 
@@ -156,6 +157,25 @@ pub fn change(
         false => format!("changed the settings of {}", membership::names(changed.iter().copied())),
     };
     print(&changed, &text, options.is_json)
+}
+
+/// Gives a new node the witnesses that were set for the others. Otherwise the ledger would lose its witnesses
+/// while its nodes are replaced. A failure is a warning.
+pub(crate) fn inherit_witnesses(cluster: &dyn Cluster, node: u16) {
+    let of = |node, words: fn(&Stored) -> &str| {
+        let stored = Stored::of(cluster, node).ok()?;
+        parse(words(&stored)).get(WITNESSES).map(|value| value.to_string())
+    };
+    let mut running = cluster.nodes().filter(|it| cluster.is_running(*it));
+    let Some(value) = running.find_map(|other| of(other, |it| &it.confirmed)) else { return };
+    if of(node, |it| &it.given).is_some() {
+        return;
+    }
+    let hint = cluster.command(&format!("settings set --node {node} {WITNESSES}=..."));
+    let changes = Changes::from([(WITNESSES.into(), Some(value))]);
+    if let Err(error) = apply(restart::Options::default().for_cluster(cluster), &[node], &changes) {
+        eprintln!("warning: node {node} lacks the ledger's witnesses: {error:#}; run '{hint}'");
+    }
 }
 
 /// Tells the nodes at these URLs where the others are, and waits until the cluster is healthy.

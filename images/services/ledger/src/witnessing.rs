@@ -308,9 +308,8 @@ impl LedgerService {
                     "it was shown a FORK: its first {old} entries are not those of this node"
                 ))
             }
-            (403 | 404, _) => {
-                Some("it does not know this node's key; see /v1/ledger/tlog/keys".into())
-            }
+            (403, _) => Some("it does not know this node's key; see /v1/ledger/tlog/keys".into()),
+            (404, _) => Some("it does not know this ledger, or its URL is wrong".into()),
             (status, _) => Some(format!("it answers with status {status}")),
         };
         self.settle(index, problem, now);

@@ -82,6 +82,7 @@ pub fn add(cluster: &mut Local, settings: &str) -> anyhow::Result<u16> {
     }
     disks::record_formatted(cluster)?;
     handover::await_seat(cluster, node);
+    crate::settings::inherit_witnesses(cluster, node);
     Ok(node)
 }
 

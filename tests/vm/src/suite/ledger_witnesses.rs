@@ -109,5 +109,8 @@ pub fn witnessed(world: &mut World) -> Result<()> {
     // It ends with its input.
     ensure!(witness.wait()?.success());
     expect_report(&cluster, "cannot be reached")?;
+    cluster.run(&["add"])?;
+    let is_asking = || Ok(cluster.shell(4, "bft status")?.contains("cannot be reached"));
+    wait::until("a new node asks the witness", ROUNDS_WITHIN, is_asking)?;
     append(&cluster, 1, 1).map(drop)
 }
