@@ -29,7 +29,7 @@ pub mod service;
 #[cfg(not(target_os = "none"))]
 pub mod testing;
 
-pub use collections::{Reading, order};
+pub use collections::{Reading, first_in_order};
 pub use connection::Connection;
 pub use kvproto::{Command, CommandError, Reply, command, resp, sentinel};
 pub use machine::KvMachine;

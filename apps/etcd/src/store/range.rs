@@ -1,11 +1,10 @@
 //! Executes a `Range` at once.
 
 use alloc::vec::Vec;
-use core::cmp::Ordering;
 
 use etcdapi::range_response::{COUNT, KVS, MORE};
 use keyspace::{CellId, Keys, Revisions};
-use kv::{KvMachine, Mutant, order};
+use kv::{KvMachine, Mutant, first_in_order};
 
 use super::LATEST;
 use crate::encode::{Pair, numbers};
@@ -119,25 +118,28 @@ impl Range<'_> {
                 found.items.push(item);
             }
         }
-        if !is_by_key {
-            let items = &found.items;
-            let places =
-                order(items.len(), &|one, other| self.compare(machine, items[one], items[other]));
-            found.items = places.iter().map(|at| items[*at]).collect();
-        }
         found.has_more = found.items.len() > self.limit;
-        found.items.truncate(self.limit);
+        if is_by_key {
+            found.items.truncate(self.limit);
+        } else {
+            found.items = self.first_sorted(machine, &found.items);
+        }
         found
     }
 
-    #[inline(never)]
-    fn compare(&self, machine: &KvMachine, one: CellId, other: CellId) -> Ordering {
-        let cells = machine.keyspace().cells();
-        let ordering = match self.order {
-            Target::Value => cells.value(one).flatten().cmp(cells.value(other).flatten()),
-            target => target.number(machine, one).cmp(&target.number(machine, other)),
-        };
-        if self.is_descending { ordering.reverse() } else { ordering }
+    /// Sorts by something other than the key, up to the limit. Equal items stay in the order of their keys.
+    fn first_sorted(&self, machine: &KvMachine, items: &[CellId]) -> Vec<CellId> {
+        // Reading an item costs far more than comparing two numbers.
+        let numbers: Vec<u64> = items.iter().map(|it| self.order.number(machine, *it)).collect();
+        let value = |at: usize| machine.keyspace().cells().value(items[at]).flatten();
+        let places = first_in_order(items.len(), self.limit, &|one, other| {
+            let ordering = match self.order {
+                Target::Value => value(one).cmp(value(other)),
+                _ => numbers[one].cmp(&numbers[other]),
+            };
+            if self.is_descending { ordering.reverse() } else { ordering }
+        });
+        places.iter().map(|at| items[*at]).collect()
     }
 
     /// The length of the selected keys in a response.
