@@ -8,8 +8,8 @@ pub(crate) fn order(count: usize, compare: &dyn Fn(usize, usize) -> Ordering) ->
     first_in_order(count, count, compare)
 }
 
-/// The first `limit` of the numbers below `count` in a stable order. A small limit takes about `count`
-/// comparisons, because no run grows beyond it.
+/// The first `limit` of the numbers below `count` in a stable order. The work for each number grows with
+/// the logarithm of `limit`, not of `count`, because every merged run is cut to the limit.
 #[inline(never)]
 pub fn first_in_order(
     count: usize,
